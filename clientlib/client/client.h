@@ -133,6 +133,7 @@ struct link {
 	bool welcomed, kept;             /* its socket has had a WELCOME; the broker's GOODBYE has kept that socket open */
 	bool took_nothing;               /* the broker's GOODBYE has said that it accepted no task or event of this connection */
 	bool trial;                      /* it follows a redirect of a node that would relay it otherwise */
+	uint8_t address_number;          /* see dial.address_number */
 };
 
 struct session {

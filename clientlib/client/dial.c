@@ -107,6 +107,7 @@ static void forget_addresses(struct dial *d)
 	if (d->addresses)
 		freeaddrinfo(d->addresses);
 	d->addresses = d->address = NULL;
+	d->address_number = 0;
 }
 
 /* Chooses the address of the next attempt. Returns true if that starts a new round. */
@@ -116,6 +117,7 @@ static bool move_on(struct hlk *c)
 	d->newest = 0;
 	if (d->address && d->address->ai_next) {
 		d->address = d->address->ai_next;
+		d->address_number++;
 		return false;
 	}
 
@@ -170,6 +172,7 @@ void dial_begin(struct hlk *c)
 	make_room(c);
 	c->link.number = d->newest = ++d->begun;
 	c->link.node = d->node;
+	c->link.address_number = d->address_number;
 	c->link.begun_ms = c->link.hold_ms = c->now_ms;
 	c->link.trial = d->trial;
 	d->due_ms = INT64_MAX;
@@ -180,7 +183,8 @@ void dial_stagger(struct hlk *c)
 	struct dial *d = &c->dial;
 
 	/* A standalone broker has no other node to reach, and one before 0.7.0 would take each attempt for a login of its own. */
-	if (c->node_count == 1 && !(c->session.features & FEATURE_SERIES)) {
+	const bool knows_series = c->session.features & FEATURE_SERIES;
+	if (c->node_count == 1 && !knows_series) {
 		d->due_ms = c->now_ms + ALONE_MS;
 		return;
 	}
@@ -193,10 +197,12 @@ void dial_stagger(struct hlk *c)
 	/* A single node that stays silent may be starting, or busy with the handshakes of a whole fleet. */
 	const bool backs_off = c->node_count == 1 && d->silent >= QUICK_ATTEMPTS;
 	const uint64_t half = backoff_double(DIAL_STAGGER_MS, backs_off ? d->silent - QUICK_ATTEMPTS + 1 : 0, STAGGER_MAX_MS) / 2;
-	d->due_ms = c->now_ms + (d->trial ? TRIAL_MS : (int64_t)(half + client_random(c) % half));
+	const uint64_t wait_ms = half + (knows_series ? client_random(c) % half : half);
+	d->due_ms = c->now_ms + (d->trial ? TRIAL_MS : (int64_t)wait_ms);
 }
 
-/* The round goes on at the first other node among them, so that each node still has its turn. */
+/* The round goes on at the first other node among them, so that each node still has its turn. It cannot go on in the middle of a host's
+ * addresses, so the attempts at the other addresses of this host stay open. */
 static void close_those_behind(struct hlk *c)
 {
 	struct dial *d = &c->dial;
@@ -205,7 +211,8 @@ static void close_those_behind(struct hlk *c)
 	for (int i = 0; d->others && i < DIAL_OTHERS; i++) {
 		struct link *other = &d->others[i];
 		const bool is_behind = other->state != LINK_WAITING && other->state <= l->state && other->number > l->number;
-		if (!is_behind || other->trial)
+		const bool is_at_other_address = other->node == l->node && other->address_number != l->address_number;
+		if (!is_behind || other->trial || is_at_other_address)
 			continue;
 
 		if (other->node != l->node && other->number < first) {

@@ -32,6 +32,7 @@ struct dial {
 	uint32_t refused_by;             /* the node, from 1, whose UNAVAILABLE is `refusal` */
 	char *refusal;                   /* it says more than a failure to reach another node does; NULL: there is none */
 	struct addrinfo *addresses, *address; /* of `node` */
+	uint8_t address_number;          /* the place of `address` among them, from 0 */
 };
 
 void dial_swap(struct hlk *c, struct link *other);

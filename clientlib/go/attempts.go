@@ -58,9 +58,9 @@ type attempt struct {
 
 // pace has the facts that decide how soon the next attempt follows a silent one.
 type pace struct {
-	single   bool // the client knows no other node. This one may be starting, or busy with the handshakes of a whole fleet
-	alone    bool // no attempt may overlap this one: its broker is standalone, or would take each for a login of its own
-	fallback bool // its address is behind a balancer and may be unreachable, so it costs the balancer no turn
+	single      bool // the client knows no other node. This one may be starting, or busy with the handshakes of a whole fleet
+	knowsSeries bool // the cluster recognizes overlapping attempts. Any other broker may take each for a login of its own
+	fallback    bool // its address is behind a balancer and may be unreachable, so it costs the balancer no turn
 }
 
 // attempts belongs to the dialer's goroutine.
@@ -104,11 +104,13 @@ func (s *attempts) start(c *Client, at *attempt, how pace) {
 	if how.single && s.silent >= quickAttempts {
 		wait = min(stagger<<min(s.silent-quickAttempts+1, 10), staggerMax)
 	}
-	wait -= time.Duration(rand.Int63n(int64(wait / 2)))
+	if how.knowsSeries {
+		wait -= time.Duration(rand.Int63n(int64(wait / 2)))
+	}
 	switch {
 	case at.trial:
 		wait = trialStagger
-	case how.alone:
+	case how.single && !how.knowsSeries:
 		wait = aloneStagger
 	case how.fallback && s.silent > 0:
 		wait = 0

@@ -41,7 +41,7 @@ type dialer struct {
 
 	hadSession  bool
 	series      uint32 // of the open attempts
-	mayOverlap  bool   // the last WELCOME came from a cluster that recognizes late attempts
+	knowsSeries bool   // the last WELCOME came from a cluster that recognizes late attempts
 	tokens      tokens
 	certificate string
 	refusals    int // refused logins since the last session
@@ -139,9 +139,9 @@ func (d *dialer) start(at *attempt) {
 
 	isSingle := len(d.given) == 1 && !slices.ContainsFunc(d.learned, func(e endpoint) bool { return e != d.given[0] })
 	d.attempts.start(d.c, at, pace{
-		single:   isSingle,
-		alone:    isSingle && !d.mayOverlap,
-		fallback: d.indirect() && !slices.Contains(d.given, at.to),
+		single:      isSingle,
+		knowsSeries: d.knowsSeries,
+		fallback:    d.indirect() && !slices.Contains(d.given, at.to),
 	})
 }
 
@@ -368,7 +368,7 @@ func (d *dialer) converse(at *attempt) outcome {
 	d.attempts.closeAll(at)
 	d.tokens, d.certificate = at.tokens, at.certificate // a later attempt may have read newer ones
 	d.hadSession, d.relayed, d.refusals = true, false, 0
-	d.mayOverlap = welcome.Features&featureSeries != 0
+	d.knowsSeries = welcome.Features&featureSeries != 0
 	d.todo, d.round, d.trial, d.warned = nil, 0, false, false
 	c.log.Debug("hillock: connected", "url", to.String())
 	c.mu.Lock()

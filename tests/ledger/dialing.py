@@ -10,6 +10,7 @@ import pathlib
 import select
 import socket
 import ssl
+import subprocess
 import sys
 import tempfile
 import time
@@ -18,7 +19,7 @@ from collections.abc import Callable, Iterator
 sys.path += [str(pathlib.Path(__file__).resolve().parents[1] / folder) for folder in ("e2e", "workers")]
 import peers  # noqa: E402
 import scenarios_tls  # noqa: E402
-from broker import BUILD, WAIT_S, Broker, at_the_same_time, equal, main, wait_until  # noqa: E402
+from broker import BUILD, WAIT_S, Broker, Skip, at_the_same_time, equal, main, wait_until  # noqa: E402
 from proxy import Proxy  # noqa: E402
 from wire import CODES, Closed, Connection, Message  # noqa: E402
 
@@ -68,10 +69,10 @@ class Attempt(Connection):
 class Node:
     """Accepts connections, and answers only if the test does, like a balancer in front of a frozen node."""
 
-    def __init__(self) -> None:
-        self.listener = socket.create_server(("127.0.0.1", 0))
+    def __init__(self, host: str = "127.0.0.1", port: int = 0) -> None:
+        self.listener = socket.create_server((host, port))
         self.listener.settimeout(WAIT_S)
-        self.url = f"tcp://127.0.0.1:{self.listener.getsockname()[1]}"
+        self.url = f"tcp://{host}:{self.listener.getsockname()[1]}"
 
     def accept(self) -> Attempt:
         return Attempt(self.listener.accept()[0])
@@ -91,8 +92,8 @@ class Node:
 class TlsNode(Node):
     """Its connections wait for `secure`, as if the answer to their ClientHello were held up on a narrow link."""
 
-    def __init__(self) -> None:
-        super().__init__()
+    def __init__(self, host: str = "127.0.0.1", port: int = 0) -> None:
+        super().__init__(host, port)
         self.url = self.url.replace("tcp", "tls")
         self.context = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
         self.context.load_cert_chain(scenarios_tls.CERTS / "server.pem", scenarios_tls.CERTS / "server.key")
@@ -216,6 +217,16 @@ def a_list_is_tried_without_closing_its_silent_nodes(start: Start, _: pathlib.Pa
     start(",".join(node.url for node in nodes))
     first, _, _ = [node.accept() for node in nodes]
     first.welcome()
+
+
+def a_node_that_may_count_each_attempt_as_a_login_gets_a_second(start: Start, _: pathlib.Path) -> None:
+    """A broker before version 0.7.0 would count a wrong token twice. Its own libraries waited for a second."""
+    nodes = [Node() for _ in range(5)]
+    started = time.monotonic()
+    start(",".join(node.url for node in nodes))
+
+    attempts = [node.accept() for node in nodes]
+    equal(time.monotonic() - started > 3.95, True, f"each of the {len(attempts) - 1} earlier attempts has had its second")
 
 
 def a_redirect_to_a_frozen_leader_leads_back_to_the_follower(start: Start, _: pathlib.Path) -> None:
@@ -353,6 +364,27 @@ def a_slow_link_connects_with_tls(start: Start, scratch: pathlib.Path) -> None:
     connect_slowly(start, scenarios_tls.Broker(scratch, heartbeat="1s"), "tls")
 
 
+def c_keeps_its_attempt_at_another_address_of_a_host(commands: peers.Commands, scratch: pathlib.Path) -> None:
+    """A balancer may finish each handshake for a frozen node. The other libraries leave the addresses of a host to their runtimes."""
+    hosts = scratch / "hosts"
+    hosts.write_text("127.0.0.1 two.example\n127.0.0.2 two.example\n")
+    with_hosts = ["unshare", "--map-root-user", "--mount", "sh", "-c", 'mount --bind "$0" /etc/hosts && exec "$@"', str(hosts)]
+    found = subprocess.run([*with_hosts, "getent", "ahosts", "two.example"], capture_output=True, text=True, check=False)
+    addresses = list(dict.fromkeys(line.split()[0] for line in found.stdout.splitlines()))
+    if len(addresses) != 2:
+        raise Skip(f"it cannot give a host two addresses: {found.stderr}")
+
+    frozen = TlsNode(addresses[0])
+    port = frozen.listener.getsockname()[1]
+    serving, silent = TlsNode(addresses[1], port), TlsNode()
+    peers.Peer([*with_hosts, *commands["c"]], "t.Dial", f"tls://two.example:{port},{silent.url}", scratch)
+
+    first, second = frozen.connection(), serving.connection()
+    with silent.connection(), frozen.secure(first):
+        equal(is_open(second), True, "whether the attempt at the second address is open")
+        serving.secure(second).welcome()
+
+
 def in_each_library(test: Callable[[Start, pathlib.Path], None], commands: peers.Commands) -> Callable[[pathlib.Path], None]:
     def run(library: str, scratch: pathlib.Path) -> None:
         def start(urls: str, identity: str = "") -> peers.Peer:
@@ -375,7 +407,9 @@ if __name__ == "__main__":
     os.environ["HILLOCK_TLS_CA"], os.environ["HILLOCK_TLS_SERVER_NAME"] = str(scenarios_tls.CA), "localhost"
     with tempfile.TemporaryDirectory(prefix="hillock_dialing_") as folder:
         built = peers.build(pathlib.Path(folder), BUILD.resolve())
-        main([in_each_library(test, built) for test in (
+        in_c = functools.update_wrapper(functools.partial(c_keeps_its_attempt_at_another_address_of_a_host, built),
+                                        c_keeps_its_attempt_at_another_address_of_a_host)
+        main([in_c] + [in_each_library(test, built) for test in (
             a_silent_attempt_stays_open_until_another_is_welcomed, a_refusal_ends_only_its_own_attempt,
             a_finished_handshake_closes_the_later_ones, a_finished_handshake_spares_the_earlier_ones,
             a_node_whose_attempt_was_closed_is_tried_again, a_slow_handshake_holds_back_the_next_attempt,
@@ -384,4 +418,5 @@ if __name__ == "__main__":
             a_silent_node_is_not_flooded, overlapping_attempts_share_a_series, a_late_hello_opens_no_session_and_displaces_no_successor,
             attempts_at_one_address_overlap_only_if_the_broker_knows_series, refused_attempts_that_overlap_are_one_failed_login,
             a_silent_learned_address_costs_the_balancer_no_turn, a_learned_address_is_not_flooded_while_the_balancer_is_down,
+            a_node_that_may_count_each_attempt_as_a_login_gets_a_second,
             silent_learned_addresses_leave_a_slow_balancer_its_time, a_slow_link_connects, a_slow_link_connects_with_tls)])

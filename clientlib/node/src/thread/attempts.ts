@@ -24,8 +24,8 @@ export interface Pace {
   kept: boolean;
   /** The client knows no other node. This one may be starting, or busy with the handshakes of a whole fleet. */
   single: boolean;
-  /** No attempt may overlap this one: its broker is standalone, or would take each for a login of its own. */
-  alone: boolean;
+  /** The cluster recognizes overlapping attempts. Any other broker may take each for a login of its own. */
+  knowsSeries: boolean;
   /** Its address is behind a balancer and may be unreachable, so it costs the balancer no turn. */
   fallback: boolean;
 }
@@ -70,11 +70,11 @@ export class Attempts {
     connection.onAdvance = () => this.#advanced(connection, attempt.url, performance.now() - begun);
     if (!how.trial) this.#closable.set(connection, attempt);
 
-    if (how.alone) return this.#cancelNext();
+    if (how.single && !how.knowsSeries) return this.#cancelNext();
     if (how.fallback && this.#silent > 0) return this.startIn(1);
 
     const doublings = how.single ? Math.max(this.#silent - QUICK_ATTEMPTS + 1, 0) : 0;
-    const stagger = Math.min(STAGGER_MS * 2 ** doublings, STAGGER_MAX_MS) * (0.5 + Math.random() / 2);
+    const stagger = Math.min(STAGGER_MS * 2 ** doublings, STAGGER_MAX_MS) * (how.knowsSeries ? 0.5 + Math.random() / 2 : 1);
     this.startIn(how.trial ? TRIAL_MS : stagger + (how.kept ? KEPT_MS : 0));
   }
 

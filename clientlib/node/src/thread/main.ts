@@ -72,7 +72,7 @@ class Session {
   #store: bigint | undefined;
   #renewal: Renewal | undefined;
   /** The last WELCOME came from a cluster that recognizes late attempts. */
-  #mayOverlap = false;
+  #knowsSeries = false;
   #refusals = 0;
   /** The broker has ended the last session because of its credentials. */
   #evicted = false;
@@ -115,12 +115,11 @@ class Session {
       return this.#ended(attempt, { code: ErrorCode.Network, text: messageOf(error) }, { shown, welcomed: false, isNewest: true });
     }
 
-    const single = this.#nodes.isSingle;
     this.#attempts.add(connection, attempt, {
       trial: Boolean(attempt.trial),
       kept: Boolean(kept),
-      single,
-      alone: single && !this.#mayOverlap,
+      single: this.#nodes.isSingle,
+      knowsSeries: this.#knowsSeries,
       fallback: this.#nodes.isBehindBalancer(attempt.url),
     });
     const ending = await connection.ended;
@@ -219,7 +218,7 @@ class Session {
 
     if (welcome.store !== this.#store) this.#held.refs.clear();
     this.#store = welcome.store;
-    this.#mayOverlap = (welcome.features & SERIES) !== 0n;
+    this.#knowsSeries = (welcome.features & SERIES) !== 0n;
     this.#refusals = 0;
     if (this.#held.refs.size > 0) {
       // Without credit, so that no task arrives before the main thread has sent a SERVE of its own.

@@ -115,10 +115,13 @@ class Dialer:
         is_single = len({*link.given, *link.learned}) == 1
 
         # A standalone broker has no other node to reach, and one before 0.7.0 would take each attempt for a login of its own.
-        if is_single and not link.welcome.get("features", 0) & FEATURE_SERIES:
+        knows_series = link.welcome.get("features", 0) & FEATURE_SERIES
+        if is_single and not knows_series:
             return ALONE_S
         if self.silent and self.is_fallback(url):
             return 0  # this address may be unreachable, so it costs the balancer no turn
+        if not knows_series:
+            return STAGGER_S
 
         # A single node that stays silent may be starting, or busy with the handshakes of a whole fleet.
         doublings = min(max(self.silent - QUICK_ATTEMPTS + 1, 0), 10) if is_single else 0
