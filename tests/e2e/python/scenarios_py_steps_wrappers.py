@@ -63,7 +63,10 @@ def each_way_to_name_current_task_has_asyncio_wrapped(_):
     cases = [("", "asyncio.current_task()", False), ("import hillock", "hillock.current_task()", True),
              ("from hillock import current_task as running", "running()", True), ("", "from hillock import current_task", True),
              ("import helper", "helper.context()", True), ("import compiled", "compiled.context()", True),
-             ("import by_alias", "by_alias.context()", True), ("import by_star", "by_star.context()", True)]
+             ("import by_alias", "by_alias.context()", True), ("import by_star", "by_star.context()", True),
+             ("", "import helper", True), ("def late(): from helper import context", "pass", True),
+             ("import importlib", "importlib.import_module('helper')", True), ("import email", "from email import generator", True),
+             ("", "from asyncio import sleep", False)]
     helper = "def context():\n    import hillock\n    return hillock.current_task()\n"
     modules = {"helper": helper, "queues": "import hillock as hl\nfrom hillock import *\n",
                "by_alias": "from queues import hl\ndef context():\n    return hl.current_task()\n",
@@ -86,11 +89,9 @@ def each_way_to_name_current_task_has_asyncio_wrapped(_):
 
 @pooled.with_broker()
 def the_first_task_that_gets_its_steps_from_current_task_is_cancelled_without_a_wait(_):
-    """Without the early import, the task begins before the wrappers, and needs a replay for them."""
-    for in_processes, (extra, deliveries) in itertools.product((False, True), (("import", 1), ("", 2))):
-        with worker(in_processes, extra, patience=DAY), raises("CANCELLED"):
-            (task := remote.copies.submit()).result(WAIT_S)
-        equal(task.show().deliveries, deliveries, f"the deliveries with {extra!r}")
+    for in_processes in (False, True):
+        with worker(in_processes, "import", patience=DAY), raises("CANCELLED"):
+            remote.copies.submit().result(WAIT_S)
         os.remove("undone")
 
 

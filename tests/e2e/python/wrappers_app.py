@@ -12,6 +12,7 @@ import time
 from unittest import mock
 
 import hillock
+from wrappers_lazy import context
 
 app = hillock.App("w")
 
@@ -42,10 +43,6 @@ async def fetch_prices():
 @app.register
 async def hangs():
     await asyncio.gather(fetch_prices())
-
-
-def context():
-    return importlib.import_module("wrappers_late").context()
 
 
 async def take(kind, name, *args):

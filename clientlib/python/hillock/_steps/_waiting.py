@@ -374,24 +374,11 @@ class Waiting:
         sees_all_branches = finding.state == IDLE and self.job.running is not None and not self.branches.has_threads
         return PATIENCE_MAX if stops and not (sees_all_branches or self.is_mock) else PATIENCE
 
-    def needs_replay_for_notes(self, finding: Finding) -> bool:
-        """The joins of a job that is older than the wrappers look like work. If its errors waited for those, a timeout in the function
-        could come first, and skip its compensation. A replay has complete notes, but the broker would forget a cut-off."""
-        cancellation = self.cancellation
-        has_cut_off = cancellation.cut_off or cancellation.cut_off_for_markers
-        may_replay = not (self.job.at_most_once or self.is_dry_run or has_cut_off or cancellation.holds_results())
-        return self.job.predates_tracking and finding.state == UNTRACKED and may_replay
-
     def release_if_idle(self, quiet: float, finding: Finding) -> None:
         """The patience is for the whole delivery, so that a branch that is always busy does not delay each of many errors.
 
         The wary wait comes only once, and uses none of that patience. It leaves half of the attempt's remaining time for compensation."""
         if finding.may_hide_work and self.must_be_wary() and quiet < PATIENCE_MAX and self.has_time_for(quiet):
-            return
-
-        if self.needs_replay_for_notes(finding):
-            if quiet >= self.within_time_limit(PATIENCE):
-                self.suspend([*self.waits.values(), *self.unreached()[0]], 0)
             return
 
         if finding.state != IDLE:

@@ -4,7 +4,9 @@ The answer only decides when asyncio is wrapped. A needless yes costs CPU time. 
 
 from __future__ import annotations
 
+import dis
 import functools
+import inspect
 import re
 import sys
 import types
@@ -56,6 +58,39 @@ def _any_may_call_it(module_names: tuple[str, ...]) -> bool:
     return any(_may_call_it(_globals_of(name)) for name in others)
 
 
-def may_call_current_task(module_name: str) -> bool:
-    """`module_name` is the module of a function. If that has no Python file, as in a notebook, nothing is known of its code."""
-    return is_tracking() or not _python_file(_globals_of(module_name)) or _any_may_call_it(tuple(sys.modules.copy()))
+def _imports_unseen_code(code: types.CodeType) -> bool:
+    """Whether this code, or a function inside it, may import a module that is not loaded yet."""
+    names: dict[str, Any] = {}
+    for one in dis.get_instructions(code):
+        if one.opname == "IMPORT_NAME":
+            names = _globals_of(one.argval)
+            if not names:
+                return True
+        elif one.opname == "IMPORT_FROM" and one.argval not in names:
+            return True
+
+    inner = (value for value in code.co_consts if isinstance(value, types.CodeType))
+    return "import_module" in code.co_names or any(map(_imports_unseen_code, inner))
+
+
+@functools.lru_cache(1)  # each function of the module asks
+def _any_imports_unseen_code(codes: tuple[types.CodeType, ...]) -> bool:
+    return any(map(_imports_unseen_code, codes))
+
+
+def _imports_late(function: Any, module_name: str) -> bool:
+    """Looks at the function, and at the plain functions of its module, which it may call."""
+    code = getattr(inspect.unwrap(function), "__code__", None)
+    if isinstance(code, types.CodeType) and _imports_unseen_code(code):
+        return True
+
+    plain = [value for value in _globals_of(module_name).values() if type(value) is types.FunctionType]  # noqa: E721 (as above)
+    return _any_imports_unseen_code(tuple(one.__code__ for one in plain if one.__module__ == module_name))
+
+
+def may_call_current_task(function: Any) -> bool:
+    """If the function's module has no Python file, as in a notebook, nothing is known of its code."""
+    module_name = getattr(function, "__module__", "")
+    if is_tracking() or not _python_file(_globals_of(module_name)):
+        return True
+    return _imports_late(function, module_name) or _any_may_call_it(tuple(sys.modules.copy()))
