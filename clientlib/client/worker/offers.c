@@ -5,7 +5,7 @@
 
 enum {
 	OFFER_AFTER_MS = 100,
-	SLOW_LINK_BYTES_PER_MS = 50,
+	SLOW_LINK_BYTES_PER_MS = 4, /* about the lowest rate at which TLS works, with the default heartbeat */
 	PAUSE_MIN_MS = 5,   /* after a move, because the worker that has got the task may soon be idle again */
 	PAUSE_MAX_MS = 500, /* well below the second for which the broker trusts the PONG of an idle worker */
 };

@@ -304,10 +304,10 @@ static void a_lone_worker_lists_its_task_after_a_silent_outage(void **state)
 	finish("", 1);
 }
 
-/* 50,000 bytes stand for a second. A busy machine only lengthens the wait. */
+/* 4,000 bytes stand for a second. A busy machine only lengthens the wait. */
 static void a_large_task_waits_as_long_as_a_slow_link_would_need_for_it(void **state)
 {
-	static char text[50001];
+	static char text[4001];
 	(void)state;
 	memset(text, 'x', sizeof text - 1);
 
