@@ -156,10 +156,20 @@ static void note_silence(struct hlk *c)
 	(void)snprintf(s->last_text, sizeof s->last_text, "cannot connect to %.300s: no answer", c->nodes[c->dial.node].url);
 }
 
+/* The follower can relay, and a TLS session with it can be resumed. That takes less of a slow link than a handshake with the leader. */
+static void close_slow_trial(struct hlk *c)
+{
+	const struct link *l = &c->link;
+	const bool is_unconnected_trial = l->trial && l->state == LINK_CONNECTING && l->number == c->dial.newest;
+	if (is_unconnected_trial && c->nodes[l->node].kind == NODE_TLS)
+		net_link_free(c);
+}
+
 void dial_begin(struct hlk *c)
 {
 	struct dial *d = &c->dial;
 	if (d->newest != 0) {
+		close_slow_trial(c);
 		note_silence(c);
 		d->silent++;
 		(void)move_on(c);

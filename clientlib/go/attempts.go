@@ -18,7 +18,7 @@ const (
 	openAttemptsMax = 5
 	quickAttempts   = 5 // that a single node may leave unanswered before the waits grow
 
-	stagger      = time.Second // a wait lasts between half of this and all of it
+	stagger      = time.Second // a wait lasts all of this, or at least half if the cluster knows series
 	staggerMax   = 5 * time.Second
 	trialStagger = 250 * time.Millisecond // for a leader whose follower could relay instead
 	keptStagger  = 2 * time.Second        // for which a follower holds the HELLO on a connection that it has kept

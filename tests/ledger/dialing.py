@@ -8,6 +8,8 @@ import functools
 import os
 import pathlib
 import select
+import shutil
+import signal
 import socket
 import ssl
 import subprocess
@@ -113,6 +115,12 @@ class TlsNode(Node):
         attempt = Attempt(self.context.wrap_socket(connection, server_side=True))
         attempt.read(time.monotonic() + WAIT_S)  # by its first PING, the client has closed the attempts that it no longer needs
         return attempt
+
+
+def is_connecting_to(node: Node) -> bool:
+    port, syn_sent = f":{node.listener.getsockname()[1]:04X}", "02"
+    rows = [line.split() for line in pathlib.Path("/proc/net/tcp").read_text().splitlines()]
+    return any(remote.endswith(port) and state == syn_sent for _, _, remote, state, *_ in rows)
 
 
 def lose_a_tls_session(start: Start) -> TlsNode:
@@ -366,6 +374,9 @@ def a_slow_link_connects_with_tls(start: Start, scratch: pathlib.Path) -> None:
 
 def c_keeps_its_attempt_at_another_address_of_a_host(commands: peers.Commands, scratch: pathlib.Path) -> None:
     """A balancer may finish each handshake for a frozen node. The other libraries leave the addresses of a host to their runtimes."""
+    if not shutil.which("unshare"):
+        raise Skip("it needs unshare")
+
     hosts = scratch / "hosts"
     hosts.write_text("127.0.0.1 two.example\n127.0.0.2 two.example\n")
     with_hosts = ["unshare", "--map-root-user", "--mount", "sh", "-c", 'mount --bind "$0" /etc/hosts && exec "$@"', str(hosts)]
@@ -383,6 +394,27 @@ def c_keeps_its_attempt_at_another_address_of_a_host(commands: peers.Commands, s
     with silent.connection(), frozen.secure(first):
         equal(is_open(second), True, "whether the attempt at the second address is open")
         serving.secure(second).welcome()
+
+
+def c_gives_up_a_tls_redirect_that_is_slow_to_connect(commands: peers.Commands, scratch: pathlib.Path) -> None:
+    """It can resume its TLS session with the follower. The other libraries need a full handshake either way."""
+    def returns_without_an_open_attempt() -> bool:
+        """A busy machine needs more rounds, because the leader's next turn comes after a second."""
+        follower, leader = TlsNode(), TlsNode()
+        leader.listener.listen(0)
+        with socket.create_connection(leader.listener.getsockname()):  # it fills the backlog, so further connections wait
+            worker = peers.Peer(commands["c"], "t.Dial", follower.url, scratch)
+            redirect = follower.secure(follower.connection())
+            redirect.send("ERROR", code=CODES["UNAVAILABLE"], fatal=True, nodes=f"{leader.url},{follower.url}", store=1)
+            with follower.connection():
+                is_waiting = is_connecting_to(leader)
+        worker.end(signal.SIGKILL)
+        return not is_waiting
+    wait_until(returns_without_an_open_attempt, "the attempt at the leader is closed")
+
+
+def in_c(test: Callable[[peers.Commands, pathlib.Path], None], commands: peers.Commands) -> Callable[[pathlib.Path], None]:
+    return functools.update_wrapper(functools.partial(test, commands), test)
 
 
 def in_each_library(test: Callable[[Start, pathlib.Path], None], commands: peers.Commands) -> Callable[[pathlib.Path], None]:
@@ -407,9 +439,8 @@ if __name__ == "__main__":
     os.environ["HILLOCK_TLS_CA"], os.environ["HILLOCK_TLS_SERVER_NAME"] = str(scenarios_tls.CA), "localhost"
     with tempfile.TemporaryDirectory(prefix="hillock_dialing_") as folder:
         built = peers.build(pathlib.Path(folder), BUILD.resolve())
-        in_c = functools.update_wrapper(functools.partial(c_keeps_its_attempt_at_another_address_of_a_host, built),
-                                        c_keeps_its_attempt_at_another_address_of_a_host)
-        main([in_c] + [in_each_library(test, built) for test in (
+        only_c = c_keeps_its_attempt_at_another_address_of_a_host, c_gives_up_a_tls_redirect_that_is_slow_to_connect
+        main([in_c(test, built) for test in only_c] + [in_each_library(test, built) for test in (
             a_silent_attempt_stays_open_until_another_is_welcomed, a_refusal_ends_only_its_own_attempt,
             a_finished_handshake_closes_the_later_ones, a_finished_handshake_spares_the_earlier_ones,
             a_node_whose_attempt_was_closed_is_tried_again, a_slow_handshake_holds_back_the_next_attempt,

@@ -8,7 +8,7 @@ import type { Attempt } from "./nodes.js";
 const OPEN_MAX = 5;
 /** The attempts that a single node may leave unanswered before the waits grow. */
 const QUICK_ATTEMPTS = 5;
-/** A wait lasts between half of this and all of it. */
+/** A wait lasts all of this, or at least half if the cluster knows series. */
 const STAGGER_MS = 1000;
 const STAGGER_MAX_MS = 5000;
 /** For a leader whose follower could relay instead. */
