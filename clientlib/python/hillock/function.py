@@ -92,7 +92,7 @@ class Function(Remote[P, R], Generic[P, R, F]):
 
     def _expects_steps(self) -> bool:
         """Any other function can still get a Context from a hook, or from a module that another one imports later."""
-        return self._takes_context() or may_call_current_task(self._function)
+        return self._takes_context() or may_call_current_task(getattr(self._function, "__module__", ""))
 
     def _arguments_of(self, job: Context) -> Arguments:
         if job.headers and _inputs.takes_inputs(job):

@@ -66,9 +66,11 @@ def each_way_to_name_current_task_has_asyncio_wrapped(_):
              ("import by_alias", "by_alias.context()", True), ("import by_star", "by_star.context()", True),
              ("", "import helper", True), ("def late(): from helper import context", "pass", True),
              ("import importlib", "importlib.import_module('helper')", True), ("import email", "from email import generator", True),
+             ("class Late: load = lambda self: __import__('helper')", "pass", True), ("import loads_late", "pass", True),
              ("", "from asyncio import sleep", False)]
     helper = "def context():\n    import hillock\n    return hillock.current_task()\n"
     modules = {"helper": helper, "queues": "import hillock as hl\nfrom hillock import *\n",
+               "loads_late": "import hillock\ndef load():\n    import helper\n",
                "by_alias": "from queues import hl\ndef context():\n    return hl.current_task()\n",
                "by_star": "from queues import current_task\ndef context():\n    return current_task()\n"}
     for name, source in modules.items():

@@ -1,4 +1,4 @@
-"""Imports wrappers_late.py during a task, and outside the module of the functions, so that the worker cannot foresee it."""
+"""Imports wrappers_late.py during a task, from a module that does not name the package, so that the worker cannot foresee it."""
 
 import importlib
 

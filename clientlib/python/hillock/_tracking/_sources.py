@@ -6,10 +6,10 @@ from __future__ import annotations
 
 import dis
 import functools
-import inspect
 import re
 import sys
 import types
+from collections.abc import Iterator
 from typing import Any
 
 from . import is_tracking
@@ -40,12 +40,43 @@ def _mentions(path: str) -> tuple[bool, bool]:
     return bool(_MENTION.search(text)), b"hillock" in text
 
 
+def _imports_unseen_code(code: types.CodeType) -> bool:
+    """Whether this code may import a module that is not loaded yet."""
+    names: dict[str, Any] = {}
+    for one in dis.get_instructions(code):
+        if one.opname == "IMPORT_NAME":
+            names = _globals_of(one.argval)
+            if not names:
+                return True
+        elif one.opname == "IMPORT_FROM" and one.argval not in names:
+            return True
+    return "import_module" in code.co_names or "__import__" in code.co_names
+
+
+def _code_inside(code: types.CodeType) -> Iterator[types.CodeType]:
+    for value in code.co_consts:
+        if isinstance(value, types.CodeType):
+            yield value
+            yield from _code_inside(value)
+
+
+@functools.lru_cache(None)
+def _imports_late(path: str) -> bool:
+    """Whether a function in this file may import code that cannot be searched yet."""
+    try:
+        with open(path, "rb") as file:
+            module = compile(file.read(), path, "exec", dont_inherit=True)
+    except (OSError, SyntaxError, ValueError):  # such as a compiled file
+        return True
+    return any(map(_imports_unseen_code, _code_inside(module)))
+
+
 def _may_call_it(names: dict[str, Any]) -> bool:
     """Other packages have a `current_task` too. So the module must also name this one, or have got it from another module."""
     path = _python_file(names)
     names_function, names_package = _mentions(path) if path else (True, False)
     if not names_function:
-        return False
+        return names_package and _imports_late(path)
 
     package = sys.modules[_PACKAGE_NAME]
     function = package.current_task
@@ -58,39 +89,7 @@ def _any_may_call_it(module_names: tuple[str, ...]) -> bool:
     return any(_may_call_it(_globals_of(name)) for name in others)
 
 
-def _imports_unseen_code(code: types.CodeType) -> bool:
-    """Whether this code, or a function inside it, may import a module that is not loaded yet."""
-    names: dict[str, Any] = {}
-    for one in dis.get_instructions(code):
-        if one.opname == "IMPORT_NAME":
-            names = _globals_of(one.argval)
-            if not names:
-                return True
-        elif one.opname == "IMPORT_FROM" and one.argval not in names:
-            return True
-
-    inner = (value for value in code.co_consts if isinstance(value, types.CodeType))
-    return "import_module" in code.co_names or any(map(_imports_unseen_code, inner))
-
-
-@functools.lru_cache(1)  # each function of the module asks
-def _any_imports_unseen_code(codes: tuple[types.CodeType, ...]) -> bool:
-    return any(map(_imports_unseen_code, codes))
-
-
-def _imports_late(function: Any, module_name: str) -> bool:
-    """Looks at the function, and at the plain functions of its module, which it may call."""
-    code = getattr(inspect.unwrap(function), "__code__", None)
-    if isinstance(code, types.CodeType) and _imports_unseen_code(code):
-        return True
-
-    plain = [value for value in _globals_of(module_name).values() if type(value) is types.FunctionType]  # noqa: E721 (as above)
-    return _any_imports_unseen_code(tuple(one.__code__ for one in plain if one.__module__ == module_name))
-
-
-def may_call_current_task(function: Any) -> bool:
-    """If the function's module has no Python file, as in a notebook, nothing is known of its code."""
-    module_name = getattr(function, "__module__", "")
-    if is_tracking() or not _python_file(_globals_of(module_name)):
-        return True
-    return _imports_late(function, module_name) or _any_may_call_it(tuple(sys.modules.copy()))
+def may_call_current_task(module_name: str) -> bool:
+    """`module_name` is the module of a function. If that has no Python file, as in a notebook, nothing is known of its code."""
+    path = _python_file(_globals_of(module_name))
+    return is_tracking() or not path or _imports_late(path) or _any_may_call_it(tuple(sys.modules.copy()))
