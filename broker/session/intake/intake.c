@@ -42,7 +42,9 @@ static bool has_room(const struct shard *s, enum intake_kind kind, size_t bytes)
 
 	/* Each frame that turns out to be slow keeps what has arrived, outside of any pool. */
 	const bool may_add_slow_frame = kind != INTAKE_SLOW && s->conns.intake.pools[INTAKE_SLOW].line.first;
-	return fits && (!may_add_slow_frame || s->conns.buffer_bytes < s->config.memory_max / 16 * 13);
+	const uint64_t used = s->conns.buffer_bytes, sixteenth = s->config.memory_max / 16;
+	const bool buffers_have_room = used < 13 * sixteenth && used + bytes <= 15 * sixteenth;
+	return fits && (!may_add_slow_frame || buffers_have_room);
 }
 
 static void admit(struct conn *c, enum intake_kind kind)

@@ -245,6 +245,25 @@ def large_partial_frames_are_blamed_on_buffers_max_unless_they_take_turns(scratc
     equal(scrape(site)['hillock_refusals_total{limit="buffers_max"}'], 0, "closed connections")
 
 
+def a_large_frame_beside_stalled_ones_waits_until_it_fits(scratch: pathlib.Path) -> None:
+    """Three frames stall, and leave less room than the fourth needs. So little of that one has arrived that it adds no pressure."""
+    site = Site(scratch / "data", buffers_max="16MiB", heartbeat="1m", frame_timeout="10m")
+    large = frame("SUBMIT", {"producer": 1}, bytes(4 << 20), 0)
+    for count in range(1, 4):
+        site.connect().socket.sendall(large[:-1])
+        wait_until(lambda read=count * len(large): site.ask("stats")["buffer_bytes"] >= read, f"frame {count} is read")
+
+    fourth = site.connect().socket
+    fourth.sendall(large[:1000])
+    time.sleep(3)  # the third one turns out to be slow, and gives up its share
+
+    fourth.settimeout(1)
+    with contextlib.suppress(OSError):  # it is not read while it waits
+        fourth.sendall(large[1000:-1])
+    time.sleep(1)
+    equal(scrape(site)['hillock_refusals_total{limit="buffers_max"}'], 0, "closed connections")
+
+
 def a_flood_of_refusals_is_one_line_and_a_name_cannot_blame_a_setting(scratch: pathlib.Path) -> None:
     site = Site(scratch / "data", queue_length_max=1)
     begun = time.monotonic()
@@ -390,7 +409,7 @@ def a_gap_in_the_history_is_reported_while_it_matters(scratch: pathlib.Path) -> 
 
 
 main([every_setting_that_sounds_like_a_limit_is_accounted_for, every_cause_of_a_refusal_is_logged_counted_and_reported,
-      large_partial_frames_are_blamed_on_buffers_max_unless_they_take_turns,
+      large_partial_frames_are_blamed_on_buffers_max_unless_they_take_turns, a_large_frame_beside_stalled_ones_waits_until_it_fits,
       a_flood_of_refusals_is_one_line_and_a_name_cannot_blame_a_setting, only_the_local_administrator_gets_in_beyond_conns_max,
       tls_clients_reach_an_automatic_conns_max, doctor_asks_the_followers_and_works_without_a_leader,
       a_paused_namespace_is_reported_with_the_remedy, a_cell_without_the_default_namespace_can_be_watched, all_namespaces_can_be_listed,
