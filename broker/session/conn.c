@@ -416,16 +416,24 @@ static void keep(struct conn *c, struct span bytes)
 	conn_account(c);
 }
 
+/* Room for `more` bytes of a partial frame. Doubling could give a task of 1 MiB a buffer of two, and intake counts only the one. */
+static void reserve_in_frame(struct traffic *tr, size_t more)
+{
+	size_t doubled = MAX_OF(tr->in.cap, (size_t)1);
+	while (doubled < tr->in.len + more)
+		doubled *= 2;
+
+	if (doubled > tr->in_need && tr->in_need > SPARE_BYTES)
+		reserve_tightly(&tr->in, tr->in_need - tr->in.len);
+	else
+		buf_reserve(&tr->in, more);
+}
+
 /* Room for more of a partial frame, in proportion to what has come of it: a header alone claims nothing. */
 static void partial_reserve(struct conn *c)
 {
 	struct traffic *tr = traffic_of(c);
-	size_t missing = tr->in_need - tr->in.len;
-	size_t more = MIN_OF(missing, 3 * tr->in.len + 1024);
-	if (more == missing && tr->in_need > SPARE_BYTES) /* doubling would give a task of 1 MiB a buffer of two */
-		reserve_tightly(&tr->in, more);
-	else
-		buf_reserve(&tr->in, more);
+	reserve_in_frame(tr, MIN_OF(tr->in_need - tr->in.len, 3 * tr->in.len + 1024));
 	conn_account(c);
 }
 
@@ -455,6 +463,7 @@ static void partial_grown(struct conn *c, size_t added)
 static size_t complete_partial(struct conn *c, struct span bytes)
 {
 	size_t take = MIN_OF(c->traffic->in_need - c->traffic->in.len, bytes.len);
+	reserve_in_frame(traffic_of(c), take);
 	keep(c, span_of(bytes.data, take));
 	partial_grown(c, take);
 	return take;

@@ -1,5 +1,6 @@
 """Whatever refuses clients shows in the log, in `hillock doctor`, in the metrics and in an alert. Usage: BUILD_DIR [TEST...]"""
 
+import concurrent.futures
 import contextlib
 import json
 import os
@@ -246,22 +247,38 @@ def large_partial_frames_are_blamed_on_buffers_max_unless_they_take_turns(scratc
 
 
 def a_large_frame_beside_stalled_ones_waits_until_it_fits(scratch: pathlib.Path) -> None:
-    """Three frames stall, and leave less room than the fourth needs. So little of that one has arrived that it adds no pressure."""
-    site = Site(scratch / "data", buffers_max="16MiB", heartbeat="1m", frame_timeout="10m")
+    """Three frames stall, and leave just enough room for the fourth, or less. So little of it has arrived that it adds no pressure."""
     large = frame("SUBMIT", {"producer": 1}, bytes(4 << 20), 0)
-    for count in range(1, 4):
-        site.connect().socket.sendall(large[:-1])
-        wait_until(lambda read=count * len(large): site.ask("stats")["buffer_bytes"] >= read, f"frame {count} is read")
+    for stalled_bytes in 7 << 19, 4 << 20:
+        site = Site(scratch / str(stalled_bytes), buffers_max="16MiB", heartbeat="1m", frame_timeout="10m")
+        stalled = [site.connect().socket for _ in range(3)]
+        for count, client in enumerate(stalled, 1):
+            client.sendall(frame("SUBMIT", {"producer": 1}, bytes(stalled_bytes), 0)[:-1])
+            wait_until(lambda at=site, read=count * stalled_bytes: at.ask("stats")["buffer_bytes"] >= read, f"frame {count} is read")
 
-    fourth = site.connect().socket
-    fourth.sendall(large[:1000])
-    time.sleep(3)  # the third one turns out to be slow, and gives up its share
+        fourth = site.connect().socket
+        fourth.sendall(large[:1000])
+        time.sleep(3)  # the third one turns out to be slow, and gives up its share
 
-    fourth.settimeout(1)
-    with contextlib.suppress(OSError):  # it is not read while it waits
-        fourth.sendall(large[1000:-1])
-    time.sleep(1)
-    equal(scrape(site)['hillock_refusals_total{limit="buffers_max"}'], 0, "closed connections")
+        with concurrent.futures.ThreadPoolExecutor() as pool:
+            sending = pool.submit(send_in_pieces, fourth, large[1000:-1])
+            time.sleep(2)
+            refusals = scrape(site)['hillock_refusals_total{limit="buffers_max"}']
+            for client in stalled:
+                client.close()
+        equal(refusals, 0, f"closed connections beside frames of {stalled_bytes} bytes")
+
+        sending.result()
+        wait_until(lambda at=site: len(large) - 1 <= at.ask("stats")["buffer_bytes"] < 5 << 20, "the fourth frame alone is in the buffers")
+        site.kill_group()
+
+
+def send_in_pieces(client: socket.socket, data: bytes) -> None:
+    """The broker's buffer then grows in many steps, and not only where two large reads happen to end."""
+    client.settimeout(60)
+    for start in range(0, len(data), 16 << 10):
+        client.sendall(data[start:start + (16 << 10)])
+        time.sleep(0.002)
 
 
 def a_flood_of_refusals_is_one_line_and_a_name_cannot_blame_a_setting(scratch: pathlib.Path) -> None:
