@@ -159,10 +159,12 @@ static void note_silence(struct hlk *c)
 /* The follower can relay, and a TLS session with it can be resumed. That takes less of a slow link than a handshake with the leader. */
 static void close_slow_trial(struct hlk *c)
 {
-	const struct link *l = &c->link;
-	const bool is_unconnected_trial = l->trial && l->state == LINK_CONNECTING && l->number == c->dial.newest;
-	if (is_unconnected_trial && c->nodes[l->node].kind == NODE_TLS)
-		net_link_free(c);
+	for (int i = c->dial.others ? DIAL_OTHERS : 0; i >= 0; i--) {
+		struct link *l = i > 0 ? &c->dial.others[i - 1] : &c->link;
+		const bool is_unconnected_trial = l->trial && l->state == LINK_CONNECTING && l->number == c->dial.newest;
+		if (is_unconnected_trial && c->nodes[l->node].kind == NODE_TLS)
+			close_other(c, l);
+	}
 }
 
 void dial_begin(struct hlk *c)

@@ -117,10 +117,11 @@ class TlsNode(Node):
         return attempt
 
 
-def is_connecting_to(node: Node) -> bool:
+def connecting_to(node: Node) -> set[str]:
+    """The local addresses of the sockets that wait for a TCP connection to it."""
     port, syn_sent = f":{node.listener.getsockname()[1]:04X}", "02"
     rows = [line.split() for line in pathlib.Path("/proc/net/tcp").read_text().splitlines()]
-    return any(remote.endswith(port) and state == syn_sent for _, _, remote, state, *_ in rows)
+    return {local for _, local, remote, state, *_ in rows if remote.endswith(port) and state == syn_sent}
 
 
 def lose_a_tls_session(start: Start) -> TlsNode:
@@ -398,19 +399,30 @@ def c_keeps_its_attempt_at_another_address_of_a_host(commands: peers.Commands, s
 
 def c_gives_up_a_tls_redirect_that_is_slow_to_connect(commands: peers.Commands, scratch: pathlib.Path) -> None:
     """It can resume its TLS session with the follower. The other libraries need a full handshake either way."""
-    def returns_without_an_open_attempt() -> bool:
-        """A busy machine needs more rounds, because the leader's next turn comes after a second."""
-        follower, leader = TlsNode(), TlsNode()
+    def check(silent_count: int) -> bool:
+        """Returns False if the machine was too busy to see the attempt at the leader."""
+        silent, follower, leader = [TlsNode() for _ in range(silent_count)], TlsNode(), TlsNode()
         leader.listener.listen(0)
         with socket.create_connection(leader.listener.getsockname()):  # it fills the backlog, so further connections wait
-            worker = peers.Peer(commands["c"], "t.Dial", follower.url, scratch)
+            worker = peers.Peer(commands["c"], "t.Dial", ",".join(node.url for node in (*silent, follower)), scratch)
             redirect = follower.secure(follower.connection())
             redirect.send("ERROR", code=CODES["UNAVAILABLE"], fatal=True, nodes=f"{leader.url},{follower.url}", store=1)
+
+            trial: set[str] = set()
+            deadline = time.monotonic() + WAIT_S
+            while time.monotonic() < deadline:
+                seen = connecting_to(leader)
+                if select.select([follower.listener], [], [], 0.01)[0]:
+                    break
+                trial |= seen
+
             with follower.connection():
-                is_waiting = is_connecting_to(leader)
+                equal(connecting_to(leader) & trial, set(), f"attempts at the leader beside {silent_count} silent nodes")
         worker.end(signal.SIGKILL)
-        return not is_waiting
-    wait_until(returns_without_an_open_attempt, "the attempt at the leader is closed")
+        return bool(trial)
+
+    for count in range(3):
+        wait_until(functools.partial(check, count), "the leader is dialled")
 
 
 def in_c(test: Callable[[peers.Commands, pathlib.Path], None], commands: peers.Commands) -> Callable[[pathlib.Path], None]:
