@@ -90,6 +90,23 @@ def each_way_to_name_current_task_has_asyncio_wrapped(_):
 
 
 @pooled.with_broker()
+def the_search_for_current_task_repeats_no_warning_of_the_compiler(_):
+    program = """
+        from hillock import App
+        app = App("w")
+
+        @app.register
+        def is_wrapped():
+            return app is 1
+        app.run()"""
+    pathlib.Path("warns.py").write_text(textwrap.dedent(program))
+    process = Process([sys.executable, "warns.py"])
+    equal(remote.is_wrapped.submit().result(WAIT_S), False, "the result")
+    process.end(signal.SIGTERM)
+    equal(process.text.count("SyntaxWarning"), 1, process.text)
+
+
+@pooled.with_broker()
 def the_first_task_that_gets_its_steps_from_current_task_is_cancelled_without_a_wait(_):
     for in_processes in (False, True):
         with worker(in_processes, "import", patience=DAY), raises("CANCELLED"):
@@ -164,4 +181,4 @@ main([only_a_program_that_can_get_a_context_has_asyncio_wrapped, a_task_that_is_
       a_child_that_is_replaced_after_each_task_needs_no_replay, a_worker_that_runs_one_task_wraps_asyncio_for_a_replay,
       asyncio_ps_shows_the_coroutines_of_a_worker_without_steps, each_way_to_name_current_task_has_asyncio_wrapped,
       the_first_task_that_gets_its_steps_from_current_task_is_cancelled_without_a_wait,
-      a_hook_that_is_added_after_the_start_has_asyncio_wrapped])
+      a_hook_that_is_added_after_the_start_has_asyncio_wrapped, the_search_for_current_task_repeats_no_warning_of_the_compiler])

@@ -9,6 +9,7 @@ import functools
 import re
 import sys
 import types
+import warnings
 from collections.abc import Iterator
 from typing import Any
 
@@ -64,7 +65,8 @@ def _code_inside(code: types.CodeType) -> Iterator[types.CodeType]:
 def _imports_late(path: str) -> bool:
     """Whether a function in this file may import code that cannot be searched yet."""
     try:
-        with open(path, "rb") as file:
+        with open(path, "rb") as file, warnings.catch_warnings():
+            warnings.simplefilter("ignore")  # the import has shown them already
             module = compile(file.read(), path, "exec", dont_inherit=True)
     except (OSError, SyntaxError, ValueError):  # such as a compiled file
         return True
