@@ -423,7 +423,7 @@ static void reserve_in_frame(struct traffic *tr, size_t more)
 	while (doubled < tr->in.len + more)
 		doubled *= 2;
 
-	if (doubled > tr->in_need && tr->in_need > SPARE_BYTES)
+	if (doubled > tr->in_need && doubled > SPARE_BYTES)
 		reserve_tightly(&tr->in, tr->in_need - tr->in.len);
 	else
 		buf_reserve(&tr->in, more);
