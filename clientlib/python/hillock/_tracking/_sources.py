@@ -16,6 +16,7 @@ from typing import Any
 from . import is_tracking
 
 _PACKAGE_NAME = __name__.rsplit(".", 2)[0]
+_SEARCHED_FILE = "<searched by hillock>"
 _MENTION = re.compile(rb"current_task(?<!asyncio\.current_task)")
 
 
@@ -64,10 +65,11 @@ def _code_inside(code: types.CodeType) -> Iterator[types.CodeType]:
 @functools.lru_cache(None)
 def _imports_late(path: str) -> bool:
     """Whether a function in this file may import code that cannot be searched yet."""
+    # The import has shown the compiler's warnings already. `catch_warnings` would also hide those of other threads.
+    warnings.filterwarnings("ignore", module=_SEARCHED_FILE)
     try:
-        with open(path, "rb") as file, warnings.catch_warnings():
-            warnings.simplefilter("ignore")  # the import has shown them already
-            module = compile(file.read(), path, "exec", dont_inherit=True)
+        with open(path, "rb") as file:
+            module = compile(file.read(), _SEARCHED_FILE, "exec", dont_inherit=True)
     except (OSError, SyntaxError, ValueError):  # such as a compiled file
         return True
     return any(map(_imports_unseen_code, _code_inside(module)))
