@@ -14,7 +14,8 @@ if [ ! -e "$kept/optimized" ]; then
 	}
 	T=$(mktemp -d)
 	trap 'rm -rf "$T"' EXIT
-	git archive "$1" | tar -x -C "$T"
+	# A planted bug runs this in a copy of the tree under build/. In a subfolder, git would archive only that folder.
+	git -C "$(git rev-parse --show-toplevel)" archive "$1" | tar -x -C "$T"
 	# Optimized like the preset release, so that a benchmark can compare the two. Warnings of later compilers do not matter here.
 	{
 		cmake -S "$T" -B "$T/build" -G Ninja -DCMAKE_BUILD_TYPE=None -DCMAKE_C_FLAGS='-O2 -DNDEBUG -w' -DCMAKE_CXX_FLAGS='-O2 -DNDEBUG -w' \
