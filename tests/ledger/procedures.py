@@ -20,6 +20,7 @@ from tenant import REPORT, RETRY_S, Tenant
 RELEASE = list(COMMITS)[-1]
 RUNAWAY = "runaway.Task"
 ROOM_BYTES = 6 << 20  # with this much free space a disk is not nearly full, so the history must lose nothing more
+WORKING_ROOM_BYTES = 28 << 20  # enough for the load while a node copies a snapshot, during which the leader frees no log
 HISTORY_RESUMES_S = 2  # its writer looks at the disk once a second, and pauses for a second when it finds no space
 
 
@@ -257,13 +258,15 @@ def fill_disk(console: Console) -> None:
     console.insist(cell, *tenant.command("queue", "purge", RUNAWAY, "--yes"))
     console.await_whole(cell)
 
-    def has_room() -> bool:
-        free = [row["disk_free_bytes"] for row in console.show(cell)[0].values()]
-        return min(free, default=0) >= ROOM_BYTES
+    def least_free_bytes() -> int:
+        return min((row["disk_free_bytes"] for row in console.show(cell)[0].values()), default=0)
 
-    console.wait(has_room, f"each node of {cell.name} has free space")
+    console.wait(lambda: least_free_bytes() >= ROOM_BYTES, f"each node of {cell.name} has free space")
     for neighbour in console.premises.tenants_of(cell):
         neighbour.disk_was_full = time.time() + HISTORY_RESUMES_S
+
+    # Otherwise the next procedure can fill the disks again, and the audit accepts no loss of history from here on.
+    console.wait(lambda: least_free_bytes() >= WORKING_ROOM_BYTES, f"each node of {cell.name} has freed the purged space")
 
 
 def submit_delayed(tenant: Tenant, count: int) -> bool:
