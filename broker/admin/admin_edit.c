@@ -22,7 +22,8 @@
 #include "task_search.h"
 #include "wire/base/name.h"
 
-enum { ABOUT_MAX = 32 }; /* their erasures fit into RECORD_EXTRA_BYTES */
+/* A queue with a retention keeps replaced records, so a subject can have one task for each of its progress updates. */
+enum { ABOUT_MAX = 8192, ABOUT_REQUEST_MAX = 4 * ABOUT_MAX, ERASURE_BYTES = 64 /* in the log, at most */ };
 enum { EDIT_TASKS_MAX = 1000, EDITS_MAX = 16, RECORD_EXTRA_BYTES = 8192 /* of a record, besides head, payloads and error text */ };
 
 struct outcome {
@@ -43,6 +44,8 @@ struct edit {
 	struct outcome *all; /* one for each id */
 	uint32_t count, done;
 	struct map64 released; /* see tasks_propose_erase */
+	uint64_t *about;       /* for an erasure: the tasks whose subject is the current one */
+	uint32_t about_count;  /* up to one more than ABOUT_MAX, to notice that there are more */
 	struct task_search *history; /* the rows of the finished tasks among the ids; may be NULL */
 	bool history_cut;            /* only the first of those fitted */
 };
@@ -473,10 +476,9 @@ static enum err erase_about(struct edit *x, struct outcome *o, enum err e, struc
 	if (e != ERR_OK && e != ERR_NOT_FOUND)
 		return e;
 
-	uint64_t tasks[ABOUT_MAX + 1]; /* one more than can be erased, to notice that there are more */
+	const uint64_t *tasks = x->about;
 	char why[256];
-	const uint32_t count = tasks_about(x->s->tasks, o->task, tasks, ABOUT_MAX + 1);
-	for (uint32_t i = 0; i < count; i++) {
+	for (uint32_t i = 0; i < x->about_count; i++) {
 		struct found_task about;
 		struct task_view view;
 		uint32_t records = 0;
@@ -509,8 +511,11 @@ static enum err drop(struct edit *x, struct outcome *o)
 
 static enum err edit_one(struct edit *x, struct outcome *o)
 {
+	x->about_count = x->about ? tasks_about(x->s->tasks, o->task, x->about, ABOUT_MAX + 1) : 0;
+	const size_t about_bytes = MIN_OF((size_t)x->about_count * ERASURE_BYTES, (size_t)x->s->config.batch_bytes / 2);
+
 	struct source src;
-	enum err e = log_has_room(x->s, RECORD_EXTRA_BYTES) ? source_find(x, o, &src) : ERR_AGAIN;
+	enum err e = log_has_room(x->s, RECORD_EXTRA_BYTES + about_bytes) ? source_find(x, o, &src) : ERR_AGAIN;
 	if (e == ERR_NOT_FOUND && x->m->verb == VERB_TASK_ERASE)
 		return erase_about(x, o, erase_unknown(x, o, e), span_of(NULL, 0), false);
 	if (e != ERR_OK)
@@ -670,19 +675,25 @@ enum err admin_edit(struct conn *c, const struct msg_request *m, uint32_t correl
 	for (uint32_t i = 0; i < x.count; i++)
 		x.all[i] = (struct outcome){ .task = m->tasks.at[i] };
 
-	uint32_t records = 0;
-	while (x.done < x.count) {
+	struct buf about = { NULL, 0, 0 };
+	if (m->verb == VERB_TASK_ERASE)
+		x.about = (uint64_t *)(void *)buf_extend(&about, (ABOUT_MAX + 1) * sizeof *x.about);
+
+	uint32_t records = 0, about_total = 0;
+	while (x.done < x.count && about_total < ABOUT_REQUEST_MAX) {
 		struct outcome *o = &x.all[x.done];
 		e = edit_one(&x, o);
 		if (e == ERR_AGAIN)
 			break;
 		o->code = (uint16_t)e;
 		records += o->records;
+		about_total += x.about_count;
 		x.done += 1 + o->together;
 	}
 
+	buf_free(&about);
 	map64_free(&x.released, NULL);
-	shard_looks(c->s, 16 * (uint64_t)x.done);
+	shard_looks(c->s, 16 * (uint64_t)x.done + about_total);
 	audit_number(c->s, "handled", x.done);
 	outcomes.len = x.done * sizeof *x.all;
 

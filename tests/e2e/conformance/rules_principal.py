@@ -162,6 +162,33 @@ def a_record_is_read_replaced_hidden_and_erased_with_its_subject(w: World, first
     same((code(ann.offer(payload=b"4", replaces=new, **record)), held(ann)[0]), ("CANCELLED", (0, b"")))
 
 
+@rule("5.12")
+def one_erasure_reaches_every_replaced_record_that_is_retained(w: World, c: Client) -> None:
+    subject = c.put("job")
+    record = {"type": "r", "dedup": 1, "dedup_key": "key", "delay_ms": 3600000, "retention_ms": 3600000, "subject_task": subject,
+              "subject_type": "job"}
+    records = [c.offer(**record)["first_task"]]
+    for _ in range(100):
+        records.append(c.offer(replaces=records[-1], **record)["first_task"])
+
+    same(code(c.ask("TaskErase", tasks=[subject])["tasks"][0]), "OK")
+    same([bool(c.do("TaskShow", tasks=[task])["tasks"][0]["erased"]) for task in records], [True] * len(records))
+
+
+@rule("5.12")
+def a_subject_with_too_many_records_is_erased_in_several_requests(w: World, c: Client) -> None:
+    subject, count, frames = c.put("job"), 1000, 9
+    record = {"type": "r", "retention_ms": 3600000, "subject_task": subject, "subject_type": "job"}
+    for number in range(frames):
+        c.submit(c.producer + 1, 1 + number * count, [b"x"] * count, **record)
+        same([code(run) for run in c.confirms(count) if run["code"]], [])
+    c.do("QueuePurge", "r")
+
+    same([code(c.ask("TaskErase", tasks=[subject])["tasks"][0]) for _ in range(2)], ["RESOURCE_EXHAUSTED", "OK"])
+    oldest, newest = subject + 1, subject + count * frames
+    same([bool(c.do("TaskShow", tasks=[task])["tasks"][0]["erased"]) for task in (oldest, newest)], [True, True])
+
+
 @rule("11.4")
 def a_confined_event_stays_with_its_principal(w: World, first: Client) -> None:
     lab = Lab(w, first)
