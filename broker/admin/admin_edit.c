@@ -23,7 +23,7 @@
 #include "wire/base/name.h"
 
 /* A queue with a retention keeps replaced records, so a subject can have one task for each of its progress updates. */
-enum { ABOUT_MAX = 8192, ABOUT_REQUEST_MAX = 4 * ABOUT_MAX, ERASURE_BYTES = 64 /* in the log, at most */ };
+enum { ABOUT_MAX = 8192, ABOUT_DENIED_MAX = 32, ERASURE_BYTES = 64 /* in the log, without the removal of blobs */ };
 enum { EDIT_TASKS_MAX = 1000, EDITS_MAX = 16, RECORD_EXTRA_BYTES = 8192 /* of a record, besides head, payloads and error text */ };
 
 struct outcome {
@@ -469,7 +469,12 @@ static enum err erase_by_filter(struct conn *c, const struct msg_request *m, uin
 	return ERR_OK;
 }
 
-/* Also erases the tasks that have this one as their subject. `e` is the outcome so far. If the subject is no longer known, `vnet` is
+static void find_about(struct edit *x, uint64_t subject)
+{
+	x->about_count = tasks_about(x->s->tasks, subject, x->about, ABOUT_MAX + 1);
+}
+
+/* Also erases the tasks that find_about has found. `e` is the outcome so far. If the subject is no longer known, `vnet` is
  * empty, and the caller needs the permission on each of them. */
 static enum err erase_about(struct edit *x, struct outcome *o, enum err e, struct span vnet, bool known)
 {
@@ -478,12 +483,15 @@ static enum err erase_about(struct edit *x, struct outcome *o, enum err e, struc
 
 	const uint64_t *tasks = x->about;
 	char why[256];
-	for (uint32_t i = 0; i < x->about_count; i++) {
+	uint32_t denied = 0; /* they take no room in the log, so nothing else bounds their cost */
+	for (uint32_t i = 0; i < x->about_count && denied <= ABOUT_DENIED_MAX; i++) {
 		struct found_task about;
 		struct task_view view;
 		uint32_t records = 0;
-		if (!known && task_lookup(x->c->session, NULL, tasks[i], ACCESS_CONTROL, &about, why) != ERR_OK)
+		if (!known && task_lookup(x->c->session, NULL, tasks[i], ACCESS_CONTROL, &about, why) != ERR_OK) {
+			denied++;
 			continue;
+		}
 
 		/* A task that cannot be shown is only proposed, and in its subject's namespace. */
 		if (tasks_show(x->s->tasks, tasks[i], &view))
@@ -500,6 +508,23 @@ static enum err erase_about(struct edit *x, struct outcome *o, enum err e, struc
 	return e;
 }
 
+static enum err erase_known(struct edit *x, struct outcome *o, struct source *src)
+{
+	find_about(x, o->task);
+	const size_t about_bytes = MIN_OF((size_t)x->about_count * ERASURE_BYTES, (size_t)x->s->config.batch_bytes / 2);
+	if (!log_has_room(x->s, RECORD_EXTRA_BYTES + about_bytes))
+		return ERR_AGAIN;
+
+	return erase_about(x, o, erase(x, o, src), vnet_of(src->queue), true);
+}
+
+/* The task may only be hidden from the caller. So this waits for no room, which would show in the length of the reply. */
+static enum err erase_not_found(struct edit *x, struct outcome *o)
+{
+	find_about(x, o->task);
+	return erase_about(x, o, erase_unknown(x, o, ERR_NOT_FOUND), span_of(NULL, 0), false);
+}
+
 static enum err drop(struct edit *x, struct outcome *o)
 {
 	enum err e = tasks_propose_drop(x->s->tasks, x->s->log, o->task, o->text);
@@ -511,20 +536,17 @@ static enum err drop(struct edit *x, struct outcome *o)
 
 static enum err edit_one(struct edit *x, struct outcome *o)
 {
-	x->about_count = x->about ? tasks_about(x->s->tasks, o->task, x->about, ABOUT_MAX + 1) : 0;
-	const size_t about_bytes = MIN_OF((size_t)x->about_count * ERASURE_BYTES, (size_t)x->s->config.batch_bytes / 2);
-
 	struct source src;
-	enum err e = log_has_room(x->s, RECORD_EXTRA_BYTES + about_bytes) ? source_find(x, o, &src) : ERR_AGAIN;
+	enum err e = log_has_room(x->s, RECORD_EXTRA_BYTES) ? source_find(x, o, &src) : ERR_AGAIN;
 	if (e == ERR_NOT_FOUND && x->m->verb == VERB_TASK_ERASE)
-		return erase_about(x, o, erase_unknown(x, o, e), span_of(NULL, 0), false);
+		return erase_not_found(x, o);
 	if (e != ERR_OK)
 		return e;
 
 	switch (x->m->verb) {
 	case VERB_TASK_MOVE: return move(x, o, &src);
 	case VERB_TASK_RERUN: return rerun(x, o, &src);
-	case VERB_TASK_ERASE: return erase_about(x, o, erase(x, o, &src), vnet_of(src.queue), true);
+	case VERB_TASK_ERASE: return erase_known(x, o, &src);
 	default: return drop(x, o);
 	}
 }
@@ -679,21 +701,20 @@ enum err admin_edit(struct conn *c, const struct msg_request *m, uint32_t correl
 	if (m->verb == VERB_TASK_ERASE)
 		x.about = (uint64_t *)(void *)buf_extend(&about, (ABOUT_MAX + 1) * sizeof *x.about);
 
-	uint32_t records = 0, about_total = 0;
-	while (x.done < x.count && about_total < ABOUT_REQUEST_MAX) {
+	uint32_t records = 0;
+	while (x.done < x.count) {
 		struct outcome *o = &x.all[x.done];
 		e = edit_one(&x, o);
 		if (e == ERR_AGAIN)
 			break;
 		o->code = (uint16_t)e;
 		records += o->records;
-		about_total += x.about_count;
 		x.done += 1 + o->together;
 	}
 
 	buf_free(&about);
 	map64_free(&x.released, NULL);
-	shard_looks(c->s, 16 * (uint64_t)x.done + about_total);
+	shard_looks(c->s, 16 * (uint64_t)MAX_OF(x.done, records));
 	audit_number(c->s, "handled", x.done);
 	outcomes.len = x.done * sizeof *x.all;
 

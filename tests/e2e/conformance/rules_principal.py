@@ -189,6 +189,17 @@ def a_subject_with_too_many_records_is_erased_in_several_requests(w: World, c: C
     same([bool(c.do("TaskShow", tasks=[task])["tasks"][0]["erased"]) for task in (oldest, newest)], [True, True])
 
 
+@rule("5.12")
+def a_refused_erasure_does_not_show_that_a_hidden_task_has_records(w: World, first: Client) -> None:
+    lab = Lab(w, first)
+    ann, eve = lab("ann"), w.client(token=lab.tokens["eve"], vnet="far")
+    subject = ann.put("job")
+    ann.submit(ann.producer + 1, 1, [b"x"] * 500, type="r", subject_task=subject, subject_type="job")
+    same([code(run) for run in ann.confirms(500) if run["code"]], [])
+
+    same([code(row) for row in eve.ask("TaskErase", tasks=[subject] * 1000)["tasks"]], ["NOT_FOUND"] * 1000)
+
+
 @rule("11.4")
 def a_confined_event_stays_with_its_principal(w: World, first: Client) -> None:
     lab = Lab(w, first)
