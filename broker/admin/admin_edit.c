@@ -469,9 +469,9 @@ static enum err erase_by_filter(struct conn *c, const struct msg_request *m, uin
 	return ERR_OK;
 }
 
-static void find_about(struct edit *x, uint64_t subject)
+static void find_about(struct edit *x, uint64_t subject, uint32_t most)
 {
-	x->about_count = tasks_about(x->s->tasks, subject, x->about, ABOUT_MAX + 1);
+	x->about_count = tasks_about(x->s->tasks, subject, x->about, most + 1);
 }
 
 /* Also erases the tasks that find_about has found. `e` is the outcome so far. If the subject is no longer known, `vnet` is
@@ -493,6 +493,11 @@ static enum err erase_about(struct edit *x, struct outcome *o, enum err e, struc
 			continue;
 		}
 
+		/* Until now, the caller may have had no right to any of them, so only the first few were listed. */
+		const bool is_first_permitted = !known && i == denied;
+		if (is_first_permitted)
+			find_about(x, o->task, ABOUT_MAX);
+
 		/* A task that cannot be shown is only proposed, and in its subject's namespace. */
 		if (tasks_show(x->s->tasks, tasks[i], &view))
 			vnet = vnet_of(tasks_queue_name(x->s->tasks, view.queue));
@@ -510,7 +515,7 @@ static enum err erase_about(struct edit *x, struct outcome *o, enum err e, struc
 
 static enum err erase_known(struct edit *x, struct outcome *o, struct source *src)
 {
-	find_about(x, o->task);
+	find_about(x, o->task, ABOUT_MAX);
 	const size_t about_bytes = MIN_OF((size_t)x->about_count * ERASURE_BYTES, (size_t)x->s->config.batch_bytes / 2);
 	if (!log_has_room(x->s, RECORD_EXTRA_BYTES + about_bytes))
 		return ERR_AGAIN;
@@ -521,7 +526,7 @@ static enum err erase_known(struct edit *x, struct outcome *o, struct source *sr
 /* The task may only be hidden from the caller. So this waits for no room, which would show in the length of the reply. */
 static enum err erase_not_found(struct edit *x, struct outcome *o)
 {
-	find_about(x, o->task);
+	find_about(x, o->task, ABOUT_DENIED_MAX);
 	return erase_about(x, o, erase_unknown(x, o, ERR_NOT_FOUND), span_of(NULL, 0), false);
 }
 

@@ -176,6 +176,18 @@ def one_erasure_reaches_every_replaced_record_that_is_retained(w: World, c: Clie
 
 
 @rule("5.12")
+def one_erasure_reaches_the_records_of_a_forgotten_subject(w: World, c: Client) -> None:
+    subject = c.put("job")
+    c.do("QueuePurge", "job")
+    c.submit(c.producer + 1, 1, [b"x"] * 100, type="r", retention_ms=3600000, subject_task=subject, subject_type="job")
+    same([code(run) for run in c.confirms(100) if run["code"]], [])
+    c.do("QueuePurge", "r")
+
+    same(code(c.ask("TaskErase", tasks=[subject])["tasks"][0]), "OK")
+    same([bool(c.do("TaskShow", tasks=[task])["tasks"][0]["erased"]) for task in (subject + 1, subject + 100)], [True, True])
+
+
+@rule("5.12")
 def a_subject_with_too_many_records_is_erased_in_several_requests(w: World, c: Client) -> None:
     subject, count, frames = c.put("job"), 1000, 9
     record = {"type": "r", "retention_ms": 3600000, "subject_task": subject, "subject_type": "job"}
