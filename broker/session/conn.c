@@ -165,6 +165,18 @@ uint64_t conn_send_marker(struct conn *c)
 	return link->marker_ms = c->s->clock.now_ms;
 }
 
+/* Each receipt wakes the client, which would otherwise sleep through its upload. Its probe needs one within a heartbeat interval. */
+static void send_spaced_receipt(struct conn *c)
+{
+	const uint64_t now_ms = c->s->clock.now_ms;
+	if (now_ms < c->traffic->receipt_due_ms)
+		return;
+
+	if (c->session->features & FEATURE_PATIENT)
+		traffic_of(c)->receipt_due_ms = now_ms + MIN_OF((uint32_t)PATIENT_GAP_MS, c->s->config.heartbeat_ms / 4);
+	send_ping(c, RECEIPT_CORRELATION);
+}
+
 /* Input has just arrived. If the link is slow, the client's own PINGs wait behind its frame, so it needs to hear from us.
  * `waited_ms` has no time in which the broker did not read, because `in_ms` starts again after a pause. */
 static void send_receipt_if_due(struct conn *c, bool continues_frame, int64_t waited_ms)
@@ -178,7 +190,7 @@ static void send_receipt_if_due(struct conn *c, bool continues_frame, int64_t wa
 	if (is_slow)
 		FEATURES_CALL(c->s, moved, c->session, LINK_UP);
 	if (is_slow && conn_frame_progress_ms(c) != 0 && frame_takes_receipts(buf_span(&c->traffic->in)))
-		send_ping(c, RECEIPT_CORRELATION);
+		send_spaced_receipt(c);
 }
 
 /* Each heartbeat interval ends the deferral of the frame that is arriving. The client's probe waits no longer than that. */

@@ -76,6 +76,7 @@ struct traffic {
 	uint64_t slow_until_ms;
 	uint64_t reports_wait_ms; /* until when reports on detached leases may pause it: work/detached.c */
 	uint64_t acks_due_ms;    /* when delayed acknowledgements in `reported` are sent at the latest; 0 = none are delayed */
+	uint64_t receipt_due_ms; /* the earliest time for the next receipt */
 	uint64_t confirm_producer;
 	uint64_t returning_key;  /* the lease key for which its HELLO waits in tasks_may_welcome; 0 = it does not */
 	size_t in_need;

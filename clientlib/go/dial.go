@@ -409,6 +409,9 @@ func (d *dialer) hello(to endpoint) []byte {
 	if host, err := os.Hostname(); err == nil {
 		hello.Host, hello.Pid = host, uint32(os.Getpid())
 	}
+	if config.Timeout >= patientTimeout {
+		hello.Features |= featurePatient
+	}
 	if d.c.drained.Load() {
 		hello.Features |= wire.FeatureDrained
 	}

@@ -21,6 +21,8 @@ import (
 
 const (
 	featureReceipts    = 1 << 29
+	featurePatient     = 1 << 35
+	patientTimeout     = 8 * time.Second // from this timeout on, one receipt a second is enough
 	receiptCorrelation = 1
 	markerCorrelation  = math.MaxUint32
 	receiptEcho        = math.MaxUint64 // of a PONG that reports a slow download

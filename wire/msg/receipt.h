@@ -10,8 +10,11 @@ enum {
 	FEATURE_RECEIPTS = 1 << 29, /* of HELLO: the client wants receipts */
 	RECEIPT_CORRELATION = 1,
 	SLOW_ARRIVAL_MS = 250,
+	PATIENT_GAP_MS = 1000,
 	FRAME_STEP_BYTES = 16 << 10, /* the broker requires so much of a partial frame in each frame_timeout */
 };
+
+#define FEATURE_PATIENT (1ull << 35) /* of HELLO: the client needs a receipt only after each PATIENT_GAP_MS */
 
 /* A client reports a slow download with a PONG that has this echo. Brokers up to 0.6.0 ignore it. */
 #define RECEIPT_ECHO UINT64_MAX

@@ -15,7 +15,7 @@ import { Counter, isUrgent, THREAD_CORRELATIONS } from "./thread/messages.js";
 import type { Failure, FromThread, Settings, ShortData, ToThread } from "./thread/messages.js";
 import { source } from "./thread/source.js";
 import { clearImmediate, clearTimeout, onAbort, performance, requireRealTimers, setImmediate, setTimeout, startTimer } from "./timing.js";
-import { MARKER, RECEIPT, RECEIPT_ECHO, Transit, TransitTimer } from "./transit.js";
+import { MARKER, PATIENT_TIMEOUT_MS, RECEIPT, RECEIPT_ECHO, Transit, TransitTimer } from "./transit.js";
 import * as wire from "./wire/index.js";
 
 const { ErrorCode, FrameKind, MoveStage } = wire;
@@ -134,7 +134,8 @@ export class Link {
     this.#trouble = `${settings.urls.join(",")} has not answered`;
     const { port1, port2 } = new MessageChannel();
     const shared = { counters: this.#counters, vitals: this.#vitals, claims: this.claims.ring };
-    const workerData: Settings = { ...settings, ...shared, hasCrc32: wire.hasCrc32, port: port2 };
+    const isPatient = this.timeout >= PATIENT_TIMEOUT_MS;
+    const workerData: Settings = { ...settings, ...shared, hasCrc32: wire.hasCrc32, isPatient, port: port2 };
     // The thread must not load the program's preloaded modules, so it gets neither its options nor NODE_OPTIONS.
     this.#thread = new Worker(source, { eval: true, workerData, transferList: [port2], execArgv: [], env: {} });
     this.#thread.on("error", (error) => this.#end(errorOf(ErrorCode.Internal, `the connection thread failed: ${messageOf(error)}`)));

@@ -17,6 +17,8 @@ export const MARKER = 0xffff_ffff;
 export const RECEIPT_ECHO = 2n ** 64n - 1n;
 /** As `more` of an answer's item: it is a notice, and no answer. */
 export const IN_TRANSIT = 2;
+/** From this timeout on, one receipt a second is enough. */
+export const PATIENT_TIMEOUT_MS = 8000;
 const SLOW_ARRIVAL_MS = 250;
 const MARKERS_HERE_MAX = 2;
 /** So a link that always breaks before the end of a transfer does not keep the operation for ever. */

@@ -3,6 +3,7 @@
 import time
 
 from broker import Broker, equal, main
+from slow_link import PATIENT
 from wire import SCHEMA, Connection, crc32c, encode, frame
 
 RECEIPTS, RECEIPT, NO_RECEIPTS, DEFERRED = 1 << 29, 1, 1, 4
@@ -62,6 +63,19 @@ def receipts_follow_the_bytes_of_those_who_want_them(scratch):
     equal([client.read(time.monotonic() + 0.01) for client in (old, unawaited)], [None, None], "receipts for the others")
 
 
+def a_patient_client_gets_at_most_one_receipt_a_second(scratch):
+    def shortest_gap_ms(heartbeat, features):
+        with Connection(Broker(scratch / f"{heartbeat}-{features}", heartbeat=heartbeat).port, features=features) as client:
+            heard = send_slowly(client, submit_frame(4 * STEP)[:40_000], 1000, 0.1)
+
+        sent_ms = [message["echo"] for message in heard if (message.kind, message.correlation) == ("PING", RECEIPT)]
+        return min(later - earlier for earlier, later in zip(sent_ms, sent_ms[1:]))
+
+    equal(shortest_gap_ms("1m", RECEIPTS | PATIENT) >= 1000, True, "a second between the receipts of a patient client")
+    equal(shortest_gap_ms("1m", RECEIPTS) < 1000, True, "less for another client")
+    equal(shortest_gap_ms("1s", RECEIPTS | PATIENT) < 1000, True, "less than a short heartbeat interval, which the probe waits for")
+
+
 def deferred_receipts_begin_with_the_next_heartbeat(scratch):
     raw = submit_frame(4 * STEP)
     deferred = raw[:6] + bytes([DEFERRED]) + raw[7:]
@@ -118,5 +132,5 @@ def a_frame_without_receipts_gets_no_early_heartbeat(scratch):
 
 main([a_frame_may_take_longer_than_frame_timeout_while_it_grows, a_frame_below_the_lowest_rate_ends_its_connection,
       receipts_follow_the_bytes_of_those_who_want_them, a_link_that_delivers_in_large_bursts_gets_receipts,
-      deferred_receipts_begin_with_the_next_heartbeat,
+      a_patient_client_gets_at_most_one_receipt_a_second, deferred_receipts_begin_with_the_next_heartbeat,
       split_pings_do_not_keep_the_memory_of_an_upload, a_frame_without_receipts_gets_no_early_heartbeat])

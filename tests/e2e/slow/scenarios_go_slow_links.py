@@ -7,7 +7,7 @@ import toolchains
 from broker import main
 from slow_calls import calls_outlast_a_slow_link_of_the_worker
 from slow_draws import payloads_arrive_whole_and_travel_once, program
-from slow_waits import overload_extends_no_timeout, waits_still_end
+from slow_waits import overload_extends_no_timeout, patience_follows_the_timeout, waits_still_end
 
 HERE = pathlib.Path(__file__).resolve().parent
 
@@ -41,5 +41,9 @@ def an_overloaded_broker_extends_no_timeout(scratch):
         overload_extends_no_timeout(scratch, peer(scratch, style))
 
 
+def a_long_timeout_asks_for_fewer_receipts(scratch):
+    patience_follows_the_timeout(scratch, peer(scratch))
+
+
 main([slow_transfers_outlast_the_timeout_of_the_client, so_do_tasks_that_wait_behind_others, so_do_calls_whose_worker_has_the_slow_link,
-      deadlines_and_unanswered_requests_still_time_out, an_overloaded_broker_extends_no_timeout])
+      deadlines_and_unanswered_requests_still_time_out, an_overloaded_broker_extends_no_timeout, a_long_timeout_asks_for_fewer_receipts])

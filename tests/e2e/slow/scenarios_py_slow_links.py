@@ -8,7 +8,7 @@ from broker import Broker, at_the_same_time, contains, equal, main
 from slow_calls import await_worker, calls_outlast_a_slow_link_of_the_worker, with_patience
 from slow_draws import payloads_arrive_whole_and_travel_once, program
 from slow_link import SlowLink
-from slow_waits import overload_extends_no_timeout, waits_still_end
+from slow_waits import overload_extends_no_timeout, patience_follows_the_timeout, waits_still_end
 
 HERE = pathlib.Path(__file__).resolve().parent
 
@@ -76,7 +76,11 @@ def an_overloaded_broker_extends_no_timeout(scratch):
     overload_extends_no_timeout(scratch, peer("threads"), sizes=[10])
 
 
+def a_long_timeout_asks_for_fewer_receipts(scratch):
+    patience_follows_the_timeout(scratch, peer())
+
+
 main([slow_transfers_outlast_the_timeout_of_the_client, so_do_tasks_that_wait_behind_others, so_do_those_of_the_worker_command,
       so_do_tasks_beyond_the_window_of_the_broker, deadlines_and_unanswered_requests_still_time_out,
       so_do_calls_whose_worker_has_the_slow_link, a_hung_handler_times_out_while_other_calls_keep_its_link_moving,
-      an_overloaded_broker_extends_no_timeout])
+      an_overloaded_broker_extends_no_timeout, a_long_timeout_asks_for_fewer_receipts])

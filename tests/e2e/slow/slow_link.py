@@ -11,7 +11,7 @@ from typing import Optional
 from broker import SCHEME
 from wire import CODES, KINDS, Closed, Connection, Message, frame
 
-RECEIPTS = 1 << 29
+RECEIPTS, PATIENT = 1 << 29, 1 << 35
 RECEIPT, MARKER = 1, 0xFFFFFFFF
 
 
@@ -127,6 +127,18 @@ class Pretender(Server):
             self.markers += message.correlation == MARKER
             if self.pongs:
                 peer.send("PONG", echo=message["echo"], correlation=message.correlation)
+
+
+class Doorman(Server):
+    """Notes the features of a HELLO, and refuses the client for good."""
+
+    features = 0
+
+    def serve(self, client: socket.socket) -> None:
+        peer = Connection.__new__(Connection)
+        peer.socket, peer.buffer = client, bytearray()
+        self.features = peer.read(time.monotonic() + 600)["features"]
+        client.sendall(frame("ERROR", {"code": CODES["VERSION"], "kind": KINDS["HELLO"], "fatal": True}))
 
 
 class Overloaded(Pretender):

@@ -1,5 +1,6 @@
 """The waits that every client must still end. slow_draws.py describes the peers."""
 
+import contextlib
 import math
 import pathlib
 from collections.abc import Sequence
@@ -7,7 +8,7 @@ from concurrent.futures import ThreadPoolExecutor
 
 from broker import contains, equal, wait_until
 from slow_draws import Peer
-from slow_link import Overloaded, Pretender
+from slow_link import PATIENT, Doorman, Overloaded, Pretender
 
 TIMEOUT_MS = 4000
 
@@ -50,6 +51,19 @@ def waits_still_end(scratch: pathlib.Path, peer: Peer, mode: str = "submit") -> 
     equal(busy.markers <= 2, True, "other traffic keeps an unanswered request for two markers at most")
     equal(stalled.markers <= 1, True, "one marker is under way at a time")
     equal(deadline.markers, 0, "markers for a deadline")
+
+
+def patience_follows_the_timeout(scratch: pathlib.Path, peer: Peer) -> None:
+    file = scratch / "line"
+    file.write_text("small")
+
+    def is_patient(timeout_ms: int) -> bool:
+        with contextlib.closing(Doorman()) as server:
+            peer("submit", "slow.unanswered", file, timeout_ms, server.url)
+        equal(server.features != 0, True, "a HELLO")
+        return bool(server.features & PATIENT)
+
+    equal([is_patient(7000), is_patient(8000)], [False, True], "patience with timeouts of 7 s and 8 s")
 
 
 def overload_extends_no_timeout(scratch: pathlib.Path, peer: Peer, mode: str = "submit", sizes: Sequence[int] = (10, 300_000)) -> None:

@@ -29,6 +29,7 @@ const MEMBER_UPDATES = 64n;
 const STACK_TRACES = 256n;
 const RECEIPTS = 1n << 29n;
 const SERIES = 1n << 34n;
+const PATIENT = 1n << 35n;
 const FEATURES = Feature.LaterValues | Feature.Keeps | Feature.Served | Feature.CallCredit | Feature.Flow | MEMBER_UPDATES | STACK_TRACES |
   Feature.StartFirst | Feature.Moves | Feature.Steps | Feature.Keys | Feature.Reasons | Feature.Steps2 | Feature.Renew | Feature.Scratch |
   Feature.Facts | Feature.Repairs | Feature.Steps3 | Feature.Steps4 | Feature.Isolation | RECEIPTS;
@@ -187,7 +188,8 @@ class Session {
     const restoreToken = this.#credentials.restorer();
     const url = kept || attempt.relayed || address.scheme === "unix" ? "" : address.url;
     const resume = this.#store !== undefined;
-    const features = this.#features | (wire.hasCrc32 && this.settings.hasCrc32 ? Feature.Crc32 : 0n);
+    const features = this.#features | (wire.hasCrc32 && this.settings.hasCrc32 ? Feature.Crc32 : 0n) |
+      (this.settings.isPatient ? PATIENT : 0n);
     const series = this.#attempts.nextSeries();
     const frame = wire.encodeFrame(FrameKind.Hello, { ...hello, versions: [1], features, token, resume, url, series });
 

@@ -35,6 +35,8 @@ export interface Settings {
   credentials: CredentialSettings;
   /** Whether the main thread has it. Both threads verify frames. */
   hasCrc32: boolean;
+  /** Whether the client's timeout is so long that one receipt a second is enough. */
+  isPatient: boolean;
   counters: Int32Array;
   /** For the health probes. See `Vital`. */
   vitals: Int32Array;

@@ -25,7 +25,7 @@ from ._dialer import Dialer
 from ._probe import Probe
 from ._refusal import Refusal
 from ._tokens import Tokens
-from ._transit import FEATURE_RECEIPTS, MARKER, RECEIPT, ClientTimeout, Transit
+from ._transit import FEATURE_PATIENT, FEATURE_RECEIPTS, MARKER, PATIENT_TIMEOUT_S, RECEIPT, ClientTimeout, Transit
 from ._wire import Table
 
 log = logging.getLogger("hillock")
@@ -187,7 +187,9 @@ class Link:
         self.session = os.urandom(16)
         self.series = int.from_bytes(os.urandom(4), "little")  # of the open attempts to connect
         self.took_nothing = False  # the broker's GOODBYE has said that it accepted no task of that connection
-        self.hello: Table = {**hello, "versions": [1], "features": FEATURES | FEATURE_CRC32, "session": self.session}
+        has_short_timeout = isinstance(self.timeout, ClientTimeout) and self.timeout < PATIENT_TIMEOUT_S
+        features = FEATURES | FEATURE_CRC32 | (0 if has_short_timeout else FEATURE_PATIENT)
+        self.hello: Table = {**hello, "versions": [1], "features": features, "session": self.session}
         self.parts: list[Part] = []
         self.handlers: dict[str, Callable[..., None]] = {"on_reply": self.on_reply, "refused_request": self.on_reply}
         self.requests: dict[int, Callable[[Any], None]] = {}

@@ -14,7 +14,8 @@ from typing import TYPE_CHECKING, Any
 if TYPE_CHECKING:
     from ._link import Link
 
-FEATURE_RECEIPTS = 1 << 29
+FEATURE_RECEIPTS, FEATURE_PATIENT = 1 << 29, 1 << 35
+PATIENT_TIMEOUT_S = 8  # from this timeout on, one receipt a second is enough
 RECEIPT, MARKER = 1, 0xFFFFFFFF  # correlations of a PING
 RECEIPT_ECHO = 2**64 - 1  # of a PONG that reports a slow download
 IN_TRANSIT = 2  # as `more` of an answer's item: it is a notice, and no answer
