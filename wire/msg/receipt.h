@@ -14,7 +14,7 @@ enum {
 	FRAME_STEP_BYTES = 16 << 10, /* the broker requires so much of a partial frame in each frame_timeout */
 };
 
-#define FEATURE_PATIENT (1ull << 35) /* of HELLO: the client needs a receipt only after each PATIENT_GAP_MS */
+#define FEATURE_PATIENT (1ull << 35) /* of HELLO: receipts may be PATIENT_GAP_MS apart, or twice that on a bursty link */
 
 /* A client reports a slow download with a PONG that has this echo. Brokers up to 0.6.0 ignore it. */
 #define RECEIPT_ECHO UINT64_MAX

@@ -175,13 +175,16 @@ def one_erasure_reaches_every_replaced_record_that_is_retained(w: World, c: Clie
     same([bool(c.do("TaskShow", tasks=[task])["tasks"][0]["erased"]) for task in records], [True] * len(records))
 
 
-@rule("5.12")
+@rule("5.12", recent_max=2, queue_retention="0", failure_history="0")
 def one_erasure_reaches_the_records_of_a_forgotten_subject(w: World, c: Client) -> None:
     subject = c.put("job")
-    c.do("QueuePurge", "job")
     c.submit(c.producer + 1, 1, [b"x"] * 100, type="r", retention_ms=3600000, subject_task=subject, subject_type="job")
     same([code(run) for run in c.confirms(100) if run["code"]], [])
-    c.do("QueuePurge", "r")
+    c.submit(c.producer + 2, 1, [b"x"] * 1000, type="later")
+    c.confirms(1000)
+    for queue in "r", "job", "later":
+        c.do("QueuePurge", queue)
+    same(code(c.ask("TaskShow", tasks=[subject])), "NOT_FOUND")
 
     same(code(c.ask("TaskErase", tasks=[subject])["tasks"][0]), "OK")
     same([bool(c.do("TaskShow", tasks=[task])["tasks"][0]["erased"]) for task in (subject + 1, subject + 100)], [True, True])
