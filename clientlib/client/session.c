@@ -315,11 +315,8 @@ void session_echo(struct hlk *c, enum frame_kind kind, uint64_t echo)
 static void pinged(struct hlk *c, uint32_t correlation, uint64_t echo)
 {
 	session_echo(c, FRAME_PONG, echo);
-	if (correlation != RECEIPT_CORRELATION)
-		return;
-
-	transit_moved(c);
-	probe_expect(c); /* a receipt is no answer, so the probe still has to notice a broker that freezes now */
+	if (correlation == RECEIPT_CORRELATION)
+		transit_moved(c);
 }
 
 static void ready_frame(struct hlk *c, const struct frame *frame, const struct msg *m)

@@ -258,7 +258,6 @@ func (c *Client) dispatch(f wire.Frame, learn func(nodes string, leaderFirst boo
 func (c *Client) onPing(correlation uint32, m *wire.Ping) {
 	if correlation == receiptCorrelation {
 		c.transit.moved()
-		c.probe.expect() // a receipt is no answer, so the probe still has to notice a broker that freezes now
 
 		// The broker is hearing the upload, and a PONG would wake the writer several times a second.
 		return

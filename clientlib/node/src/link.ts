@@ -480,7 +480,7 @@ export class Link {
       this.move = frame.message.stage;
       this.send(FrameKind.Move, frame.message);
     } else if (frame.kind === FrameKind.Ping) {
-      if (frame.correlation === RECEIPT) this.#takeReceipt(); // the thread answers every PING
+      if (frame.correlation === RECEIPT) this.transit.moved(); // the thread answers every PING
     } else if (frame.kind === FrameKind.Pong && frame.correlation === MARKER) {
       this.transit.markerReturned();
     } else if (frame.kind === FrameKind.Pong && this.#probe?.pong(frame.message.echo)) {
@@ -498,11 +498,6 @@ export class Link {
       else if (handler) handler(error, frame.correlation);
       else this.log.warn(refusal(error).message);
     }
-  }
-
-  #takeReceipt(): void {
-    this.transit.moved();
-    this.#probe?.expect(); // a receipt is no answer, so the probe still has to notice a broker that freezes now
   }
 
   #takeWaiter(correlation: number): Waiter<Answer> | undefined {

@@ -129,6 +129,28 @@ class Pretender(Server):
                 peer.send("PONG", echo=message["echo"], correlation=message.correlation)
 
 
+class Freezing(Pretender):
+    """Sends a second of receipts for a request, and then nothing more. `silent_s` is how long the client has stayed after them."""
+
+    def __init__(self, heartbeat_ms: int) -> None:
+        self.receipt_at = self.silent_s = 0.0
+        super().__init__(receipts=0, pongs=False, heartbeat_ms=heartbeat_ms)
+
+    def serve(self, client: socket.socket) -> None:
+        if self.dials == 2 and self.receipt_at:
+            self.silent_s = time.monotonic() - self.receipt_at
+        super().serve(client)
+
+    def take(self, peer: Connection, message: Message) -> None:
+        if message.kind in ("SUBMIT", "REQUEST"):
+            self.receipts = 20
+
+    def idle(self, peer: Connection) -> None:
+        if self.receipts > 0:
+            self.receipt_at = time.monotonic()
+        super().idle(peer)
+
+
 class Doorman(Server):
     """Notes the features of a HELLO, and refuses the client for good."""
 

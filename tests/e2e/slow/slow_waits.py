@@ -6,9 +6,9 @@ import pathlib
 from collections.abc import Sequence
 from concurrent.futures import ThreadPoolExecutor
 
-from broker import contains, equal, wait_until
+from broker import contains, equal
 from slow_draws import Peer
-from slow_link import PATIENT, Doorman, Overloaded, Pretender
+from slow_link import PATIENT, Doorman, Freezing, Overloaded, Pretender
 
 TIMEOUT_MS = 4000
 
@@ -23,17 +23,13 @@ def times_out(peer: Peer, mode: str, file: pathlib.Path, server: Pretender) -> N
 
 
 def leaves_a_frozen_broker(peer: Peer, mode: str, file: pathlib.Path) -> None:
-    """The probe needs a heartbeat interval and a second. Missed heartbeats would need three intervals, which is after this wait."""
-    heartbeat_s = 20
-    server = Pretender(20, pongs=False, heartbeat_ms=heartbeat_s * 1000)
-    with ThreadPoolExecutor(1) as pool:
-        run = pool.submit(peer, mode, "slow.unanswered", file, 150_000, server.url)
-        try:
-            wait_until(lambda: server.receipts == 0, "the last receipt", wait_s=100)
-            wait_until(lambda: server.dials > 1, "a second connection", wait_s=2.5 * heartbeat_s)
-            equal(run.result().returncode != 0, True, "it fails")
-        finally:
-            server.close()
+    """The link may only have paused, and a new connection sends the frame again. So missed heartbeats decide, and not the probe."""
+    heartbeat_s = 5
+    with contextlib.closing(Freezing(heartbeat_s * 1000)) as server:
+        done = peer(mode, "slow.unanswered", file, 150_000, server.url)
+
+    equal((done.returncode != 0, server.dials > 1), (True, True), "it dials again, and fails because it is refused")
+    equal(server.silent_s > 2 * heartbeat_s, True, f"it stays for more than two heartbeat intervals ({server.silent_s:.1f} s)")
 
 
 def waits_still_end(scratch: pathlib.Path, peer: Peer, mode: str = "submit") -> None:

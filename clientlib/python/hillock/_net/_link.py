@@ -367,7 +367,6 @@ class Link:
         elif kind == "Ping":
             if m["correlation"] == RECEIPT:
                 self.transit.moved()
-                self.probe.expect()  # a receipt is no answer, so the probe still has to notice a broker that freezes now
             self.send("Pong", {"echo": m["echo"]}, correlation=m["correlation"])
         elif kind == "Pong" and m["correlation"] == MARKER:
             self.transit.marker_returned()
