@@ -2,7 +2,12 @@
 
 Pictures go to BUILD_DIR/console. Usage: run.py long_console_login BUILD_DIR [TEST...]"""
 
+import contextlib
 import pathlib
+import threading
+import time
+from collections.abc import Iterator
+from unittest import mock
 
 from broker import BUILD, Process, contains, equal, main, wait_until
 from browser import ENTER, Browser
@@ -14,6 +19,12 @@ from scenarios_gateway_provider import Company
 
 WITH_GROUPS = "--oidc-scopes", "openid,email,groups"
 TYPED = "document.querySelector('[name=name]').value"
+NO_TIMEOUTS = "void (AbortSignal.timeout = () => undefined)"  # for a request that the test holds back
+HOLD_RENEWAL = """void (real => { window.fetch = async (address, how) => {
+    if (!String(how?.body).includes('"renew":true')) return real(address, how);
+    await new Promise(go => { window.release = go; });
+    return real(address, how).finally(() => { window.isRenewed = true; });
+}; })(window.fetch)"""
 
 
 def sign_in(browser: Browser) -> None:
@@ -63,6 +74,26 @@ def finish_form(browser: Browser) -> None:
     equal(browser.value(f"[window.mark, {TYPED}]"), [1, "half"], "the page and its form")
     browser.fill(name="half-filled" + ENTER)
     browser.until("!document.querySelector('dialog')")
+
+
+@contextlib.contextmanager
+def renewal_under_way(company: Company) -> Iterator[None]:
+    """Waits for the next renewal, which the provider answers only after the block."""
+    asked, may_answer = threading.Event(), threading.Event()
+    route = company.provider.route
+
+    def route_late(name, form, headers):
+        if "refresh_token" in form:
+            asked.set()
+            may_answer.wait()
+        return route(name, form, headers)
+
+    with mock.patch.object(company.provider, "route", route_late):
+        try:
+            wait_until(asked.is_set, "a renewal")
+            yield
+        finally:
+            may_answer.set()
 
 
 def a_form_and_the_choices_outlast_expiries_in_two_tabs(scratch: pathlib.Path) -> None:
@@ -123,6 +154,72 @@ def a_form_and_the_choices_outlast_expiries_in_two_tabs(scratch: pathlib.Path) -
         assert revoked not in spent, "an old refresh token was revoked instead of the current one"
     equal({(line["who"], line["person"]) for line in company.audit() if line["what"] == "queue create" and "half" in str(line)},
           {("ops", "corp:sub=u1 (ann@example.com)")}, "who has sent the form")
+
+
+def a_change_of_the_principal_waits_for_a_renewal(scratch: pathlib.Path) -> None:
+    """Both tabs choose, so that the choice meets a renewal by its own tab and one by another tab."""
+    company = Company(scratch, "keycloak", life=6)
+    gateway, provider = company.gateway(), company.provider
+    with Browser(scratch, ("localhost",)) as browser:
+        log_in(browser, company, f"{gateway.url}/#/queues")
+        shows(browser, "Principal: dev")
+        tabs = [browser.send("/window", "GET"), browser.send("/window/new", type="window")["handle"]]
+        for tab in tabs:
+            browser.send("/window", handle=tab)
+            browser.open(f"{gateway.url}/#/queues")
+            browser.press("Principal: dev")
+            browser.sees("ops", ".choices button")
+            browser.value(NO_TIMEOUTS)
+
+        with renewal_under_way(company):
+            for tab in tabs:
+                browser.send("/window", handle=tab)
+                browser.press("ops")
+
+        renewals = provider.count("token_endpoint", grant_type="refresh_token")
+        wait_until(lambda: provider.count("token_endpoint", grant_type="refresh_token") >= renewals + 2, "two more renewals")
+        for tab in tabs:
+            browser.send("/window", handle=tab)
+            browser.until("!document.querySelector('dialog')")
+            browser.sees("Principal: ops")
+
+    spent = [form["refresh_token"] for _, form in provider.requests if "refresh_token" in form]
+    equal(len(spent), len(set(spent)), "refresh tokens that were used, and different ones")
+
+
+def a_renewal_does_not_undo_a_change_of_the_principal(scratch: pathlib.Path) -> None:
+    company = Company(scratch, "keycloak", life=6)
+    gateway = company.gateway()
+    with Browser(scratch, ("localhost",)) as browser:
+        log_in(browser, company, f"{gateway.url}/#/queues")
+        shows(browser, "Principal: dev")
+        browser.press("Principal: dev")
+        browser.value(NO_TIMEOUTS)
+        with renewal_under_way(company):
+            company.provider.life = 600
+            browser.value(HOLD_RENEWAL)
+
+        browser.until("Boolean(window.release)")
+        browser.press("ops")
+        time.sleep(1)  # so that a change that does not wait can overtake the renewal
+        browser.value("release()")
+        browser.until("window.isRenewed && !document.querySelector('dialog')")
+        browser.send("/refresh")
+        shows(browser, "Principal: ops")
+
+
+def a_change_of_the_principal_says_that_the_renewal_was_refused(scratch: pathlib.Path) -> None:
+    company = Company(scratch, "keycloak", life=6)
+    gateway = company.gateway()
+    with Browser(scratch, ("localhost",)) as browser:
+        log_in(browser, company, f"{gateway.url}/#/queues")
+        shows(browser, "Principal: dev")
+        browser.press("Principal: dev")
+        browser.value(NO_TIMEOUTS)
+        with renewal_under_way(company):
+            company.provider.refresh_tokens.clear()
+            browser.press("ops")
+        browser.sees("The login could not be renewed", "dialog")
 
 
 def without_a_refresh_token_a_popup_renews(scratch: pathlib.Path) -> None:
@@ -194,6 +291,7 @@ def an_older_broker_refuses_a_long_token_at_once_or_ignores_it(scratch: pathlib.
 
 
 if __name__ == "__main__":
-    main([a_form_and_the_choices_outlast_expiries_in_two_tabs, without_a_refresh_token_a_popup_renews,
-          a_link_to_the_namespace_of_another_principal_offers_that_one, the_gateway_adds_the_client_secret,
-          an_older_broker_refuses_a_long_token_at_once_or_ignores_it])
+    main([a_form_and_the_choices_outlast_expiries_in_two_tabs, a_change_of_the_principal_waits_for_a_renewal,
+          a_renewal_does_not_undo_a_change_of_the_principal, a_change_of_the_principal_says_that_the_renewal_was_refused,
+          without_a_refresh_token_a_popup_renews, a_link_to_the_namespace_of_another_principal_offers_that_one,
+          the_gateway_adds_the_client_secret, an_older_broker_refuses_a_long_token_at_once_or_ignores_it])

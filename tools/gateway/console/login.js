@@ -4,12 +4,14 @@
 // 2. Tabs pass the tokens to each other. Only the refresh token survives a reload, in sessionStorage.
 // 3. A provider may revoke the login if a refresh token is used twice. So each set of tokens has a serial, a tab uses only the set that
 //    localStorage names, and only one tab gets the lock of that serial.
+// 4. A renewal, a change of the principal and a logout each set the cookie, so they take turns under one lock for all tabs.
 import { connect, request, root, session, visit, vnet } from './api.js';
 import { h, redraw } from './dom.js';
 import { button } from './parts.js';
 import { claimsOf, provider, random, revoke, tokensByPopup, tokensByRefresh } from './provider.js';
 
 const KEY = `hillock login ${root}`, RETRY_MS = 5000, EARLY_MS = 5 * 60000;
+const NEWS_POLL_MS = 100;
 // The broker's limit, whatever the token says.
 const LOGIN_MAX_MS = 60 * 60000;
 const channel = new BroadcastChannel(KEY), withoutStorage = {};
@@ -137,9 +139,13 @@ function refresh(use) {
   }));
 }
 
+// Only a login through the provider has renewals, and only its page is sure to have locks.
+export const inTurn = work => providerLogin() ? navigator.locks.request(KEY, work) : work();
+const refreshIfFree = () => navigator.locks.request(KEY, { ifAvailable: true }, lock => lock && canRefresh() && refresh(renewWith));
+
 // After the broker's refusal this tab does not try again. Another tab, in another namespace, still may.
 export function renewByRefresh() {
-  session.renewal = session.renewal ?? refresh(renewWith).catch(error => {
+  session.renewal = session.renewal ?? refreshIfFree().catch(error => {
     trouble = error.message;
     notBefore = error.status === 401 ? Infinity : Date.now() + RETRY_MS;
   }).finally(() => {
@@ -171,9 +177,20 @@ export async function switchPrincipal(principal) {
     await adopt(fresh, answer, true);
   };
 
-  if (areCurrent() && tokens.id && !isDue()) return use(tokens);
-  if (!canRefresh()) return byPopup(use);
-  if (!await refresh(use)) throw new Error('The login is being renewed. Try again in a moment.');
+  const hasFreshTokens = () => areCurrent() && tokens.id && !isDue();
+  if (!hasFreshTokens() && !canRefresh()) return byPopup(use);
+
+  return inTurn(async () => {
+    // The news of another tab's renewal can arrive after the lock, and a failed renewal keeps its serial locked for RETRY_MS.
+    for (const end = Date.now() + 2 * RETRY_MS; Date.now() < end; await pause(NEWS_POLL_MS)) {
+      if (hasFreshTokens()) return use(tokens);
+      if (canRefresh() && await refresh(use)) return undefined;
+
+      const isRefused = !providerLogin() || (areCurrent() && !canRefresh());
+      if (isRefused) break;
+    }
+    throw new Error('The login could not be renewed. Try again.');
+  });
 }
 
 // With nothing to lose and no refresh token, the page gives way to the login page, which renews by a redirect. That needs no click.

@@ -3,6 +3,8 @@
 import { root, send, visit } from './api.js';
 
 const KEY = `hillock ${root}`, TIMEOUT_MS = 10000, POPUP_MS = 10 * 60000, OF_POPUP = 'popup.', WEEK_MS = 7 * 24 * 3600000;
+// All tabs wait for a renewal, so it must end even if the connection to the gateway hangs.
+const RELAY_MS = 60000;
 const base64 = bytes => btoa(String.fromCharCode(...new Uint8Array(bytes))).replace(/\+/g, '-').replace(/\//g, '_').replace(/=/g, '');
 export const random = () => base64(crypto.getRandomValues(new Uint8Array(32)));
 export const claimsOf = token => JSON.parse(atob(token.split('.')[1].replace(/-/g, '+').replace(/_/g, '/')));
@@ -35,7 +37,7 @@ async function discover({ issuer }) {
 // If the provider has refused, the error has its `status`.
 async function requestTokens(settings, grant) {
   const answer = settings.relay
-    ? await (await send('console/token', { method: 'POST', body: JSON.stringify(grant) })).json()
+    ? await (await send('console/token', { method: 'POST', body: JSON.stringify(grant), signal: AbortSignal.timeout(RELAY_MS) })).json()
     : await json((await discover(settings)).token_endpoint, new URLSearchParams({ ...grant, client_id: settings.client_id }));
   if (!answer.id_token) throw Object.assign(new Error('The provider gave no ID token. The scopes must include openid.'), { status: 400 });
   return { id: answer.id_token, access: answer.access_token, refresh: answer.refresh_token };
