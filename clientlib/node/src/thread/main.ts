@@ -80,7 +80,7 @@ class Session {
   /** That the rounds keep failing. */
   #hasWarned = false;
   #closing = false;
-  #features = FEATURES;
+  #features: bigint;
   /** Leases were dropped that the broker may still know. */
   #forgot = false;
   #retry: (() => void) | undefined;
@@ -90,6 +90,7 @@ class Session {
   #newTasks = 0;
 
   constructor(private readonly settings: Settings) {
+    this.#features = FEATURES | (settings.isPatient ? PATIENT : 0n);
     this.#nodes = new Nodes(settings.urls);
     this.#credentials = new Credentials(settings.credentials);
     this.#claims = new Claims(settings.claims);
@@ -188,8 +189,7 @@ class Session {
     const restoreToken = this.#credentials.restorer();
     const url = kept || attempt.relayed || address.scheme === "unix" ? "" : address.url;
     const resume = this.#store !== undefined;
-    const features = this.#features | (wire.hasCrc32 && this.settings.hasCrc32 ? Feature.Crc32 : 0n) |
-      (this.settings.isPatient ? PATIENT : 0n);
+    const features = this.#features | (wire.hasCrc32 && this.settings.hasCrc32 ? Feature.Crc32 : 0n);
     const series = this.#attempts.nextSeries();
     const frame = wire.encodeFrame(FrameKind.Hello, { ...hello, versions: [1], features, token, resume, url, series });
 
