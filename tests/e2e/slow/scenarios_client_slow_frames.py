@@ -3,10 +3,10 @@
 import time
 
 from broker import Broker, equal, main
-from slow_link import PATIENT
+from slow_link import PATIENT, RECEIPT, RECEIPTS
 from wire import SCHEMA, Connection, crc32c, encode, frame
 
-RECEIPTS, RECEIPT, NO_RECEIPTS, DEFERRED = 1 << 29, 1, 1, 4
+NO_RECEIPTS, DEFERRED = 1, 4
 STEP = 16 << 10
 
 

@@ -91,19 +91,19 @@ class SlowLink(Server):
 class Pretender(Server):
     """Welcomes a client, and answers none of its requests. It sends `receipts` receipts, and PONGs if `pongs` is set.
 
-    It refuses a second connection for good."""
+    It refuses for good each connection after the first `welcomes`. `features` are those of the last HELLO."""
 
-    def __init__(self, receipts: float, pongs: bool, heartbeat_ms: int = 600_000) -> None:
-        self.receipts, self.pongs, self.heartbeat_ms = receipts, pongs, heartbeat_ms
-        self.markers = 0
+    def __init__(self, receipts: float, pongs: bool, heartbeat_ms: int = 600_000, welcomes: int = 1) -> None:
+        self.receipts, self.pongs, self.heartbeat_ms, self.welcomes = receipts, pongs, heartbeat_ms, welcomes
+        self.markers = self.features = 0
         super().__init__()
 
     def serve(self, client: socket.socket) -> None:
         client.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
         peer = Connection.__new__(Connection)
         peer.socket, peer.buffer = client, bytearray()
-        peer.read(time.monotonic() + 600)
-        if self.dials > 1:
+        self.features = peer.read(time.monotonic() + 600)["features"]
+        if self.dials > self.welcomes:
             return client.sendall(frame("ERROR", {"code": CODES["VERSION"], "kind": KINDS["HELLO"], "fatal": True}))
 
         peer.send("WELCOME", version=1, features=16384, epoch=1, heartbeat_ms=self.heartbeat_ms, window_max=100, payload_max=1 << 20,
@@ -149,18 +149,6 @@ class Freezing(Pretender):
         if self.receipts > 0:
             self.receipt_at = time.monotonic()
         super().idle(peer)
-
-
-class Doorman(Server):
-    """Notes the features of a HELLO, and refuses the client for good."""
-
-    features = 0
-
-    def serve(self, client: socket.socket) -> None:
-        peer = Connection.__new__(Connection)
-        peer.socket, peer.buffer = client, bytearray()
-        self.features = peer.read(time.monotonic() + 600)["features"]
-        client.sendall(frame("ERROR", {"code": CODES["VERSION"], "kind": KINDS["HELLO"], "fatal": True}))
 
 
 class Overloaded(Pretender):

@@ -8,7 +8,7 @@ from concurrent.futures import ThreadPoolExecutor
 
 from broker import contains, equal
 from slow_draws import Peer
-from slow_link import PATIENT, Doorman, Freezing, Overloaded, Pretender
+from slow_link import PATIENT, Freezing, Overloaded, Pretender
 
 TIMEOUT_MS = 4000
 
@@ -30,6 +30,7 @@ def leaves_a_frozen_broker(peer: Peer, mode: str, file: pathlib.Path) -> None:
 
     equal((done.returncode != 0, server.dials > 1), (True, True), "it dials again, and fails because it is refused")
     equal(server.silent_s > 2 * heartbeat_s, True, f"it stays for more than two heartbeat intervals ({server.silent_s:.1f} s)")
+    equal(server.silent_s < 10 * heartbeat_s, True, f"it leaves long before its timeout ({server.silent_s:.1f} s)")
 
 
 def waits_still_end(scratch: pathlib.Path, peer: Peer, mode: str = "submit") -> None:
@@ -54,7 +55,7 @@ def patience_follows_the_timeout(scratch: pathlib.Path, peer: Peer) -> None:
     file.write_text("small")
 
     def is_patient(timeout_ms: int) -> bool:
-        with contextlib.closing(Doorman()) as server:
+        with contextlib.closing(Pretender(0, pongs=False, welcomes=0)) as server:
             peer("submit", "slow.unanswered", file, timeout_ms, server.url)
         equal(server.features != 0, True, "a HELLO")
         return bool(server.features & PATIENT)
