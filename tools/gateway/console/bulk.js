@@ -44,7 +44,10 @@ function keepWarning(text) {
     const key = `hillock bulk ${root}`, before = sessionStorage.getItem(key);
     sessionStorage[text ? 'setItem' : 'removeItem'](key, text);
     return before;
-  } catch { return null; /* the browser denies storage */ }
+  } catch {
+    // The browser denies storage.
+    return null;
+  }
 }
 
 // Call it when a user has logged in.

@@ -11,7 +11,6 @@ import { button } from './parts.js';
 import { claimsOf, provider, random, revoke, tokensByPopup, tokensByRefresh } from './provider.js';
 
 const KEY = `hillock login ${root}`, RETRY_MS = 5000, EARLY_MS = 5 * 60000;
-const NEWS_POLL_MS = 100;
 // The broker's limit, whatever the token says.
 const LOGIN_MAX_MS = 60 * 60000;
 const channel = new BroadcastChannel(KEY), withoutStorage = {};
@@ -141,11 +140,11 @@ function refresh(use) {
 
 // Only a login through the provider has renewals, and only its page is sure to have locks.
 export const inTurn = work => providerLogin() ? navigator.locks.request(KEY, work) : work();
-const refreshIfFree = () => navigator.locks.request(KEY, { ifAvailable: true }, lock => lock && canRefresh() && refresh(renewWith));
 
 // After the broker's refusal this tab does not try again. Another tab, in another namespace, still may.
 export function renewByRefresh() {
-  session.renewal = session.renewal ?? refreshIfFree().catch(error => {
+  const renew = lock => lock && canRefresh() && refresh(renewWith);
+  session.renewal = session.renewal ?? navigator.locks.request(KEY, { ifAvailable: true }, renew).catch(error => {
     trouble = error.message;
     notBefore = error.status === 401 ? Infinity : Date.now() + RETRY_MS;
   }).finally(() => {
@@ -182,7 +181,7 @@ export async function switchPrincipal(principal) {
 
   return inTurn(async () => {
     // The news of another tab's renewal can arrive after the lock, and a failed renewal keeps its serial locked for RETRY_MS.
-    for (const end = Date.now() + 2 * RETRY_MS; Date.now() < end; await pause(NEWS_POLL_MS)) {
+    for (const end = Date.now() + 2 * RETRY_MS; Date.now() < end; await pause(100)) {
       if (hasFreshTokens()) return use(tokens);
       if (canRefresh() && await refresh(use)) return undefined;
 

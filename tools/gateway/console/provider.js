@@ -74,7 +74,9 @@ function setConsentFrom(settings, time) {
   try {
     if (time === Infinity) localStorage.removeItem(consentKey(settings));
     else localStorage.setItem(consentKey(settings), time);
-  } catch { /* the browser denies storage */ }
+  } catch {
+    // The browser denies storage.
+  }
 }
 
 const needsConsent = settings => wantsRefresh(settings) && consentFrom(settings) <= Date.now();
@@ -134,7 +136,9 @@ export async function tokensByRedirect() {
   try {
     attempt = JSON.parse(sessionStorage.getItem(KEY));
     sessionStorage.removeItem(KEY);
-  } catch { /* the browser denies storage */ }
+  } catch {
+    // The browser denies storage.
+  }
 
   tried = Boolean(attempt || returned);
   if (!returned) return undefined;
