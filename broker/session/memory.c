@@ -260,7 +260,10 @@ enum err memory_gate(struct conn *c, const char **text)
 	if (s->config.memory_cap > 0 && s->memory.level < MEMORY_FULL && may_be_full_soon(s))
 		return ERR_AGAIN;
 	traffic_of(c)->held_ms = 0;
-	if (s->memory.level == MEMORY_FULL) {
+
+	/* A backlog of replication can fill a node in one turn and be gone a few turns later, as in a follower that has just taken over. */
+	const bool may_pass_soon = s->config.cluster && s->clock.now_ms - s->memory.tight_ms < PAUSE_MS;
+	if (s->memory.level == MEMORY_FULL && !may_pass_soon) {
 		*text = memory_refusal(s);
 		return ERR_RESOURCE_EXHAUSTED;
 	}
@@ -270,7 +273,9 @@ enum err memory_gate(struct conn *c, const char **text)
 			"this principal or its namespace has reached its share of memory_cap: the broker accepts only requests that finish or remove tasks";
 		return ERR_RESOURCE_EXHAUSTED;
 	}
-	if (s->memory.level < MEMORY_TIGHT || (held && s->clock.now_ms - held >= PAUSE_MS))
+
+	const bool has_waited = held && s->clock.now_ms - held >= PAUSE_MS;
+	if (s->memory.level < MEMORY_TIGHT || (s->memory.level == MEMORY_TIGHT && has_waited))
 		return ERR_OK;
 	s->counters.memory_paused_total += held == 0;
 	traffic_of(c)->held_ms = held ? held : s->clock.now_ms;

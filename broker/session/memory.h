@@ -11,7 +11,8 @@
  *   TIGHT  7/8                 first the links of a cluster free unused buffers, and the heap is trimmed
  *                              connections that bring new work are read again after PAUSE_MS for each frame of it
  *   FULL   15/16, or TIGHT     new work, definitions and subscriptions are refused, and schedules wait; settling, questions, credit
- *          for TIGHT_MS        and logins go on. In a cluster, what only the system measures must last for TIGHT_MS or pass the cap
+ *          for TIGHT_MS        and logins go on. In a cluster, what only the system measures must last for TIGHT_MS or pass the cap,
+ *                              and new work waits instead during the first PAUSE_MS at TIGHT or above
  *   over the cap               the connection that holds most of the buffers is closed; deliveries slow down (broker/work/throttle.h)
  *
  * 1. Nothing that makes things smaller is ever refused or paused because of memory, but where it stands behind new work on the same

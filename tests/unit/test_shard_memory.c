@@ -500,6 +500,34 @@ static void a_node_above_its_cap_refuses_work_at_once(void **state)
 	close_measured_node(&w);
 }
 
+static void a_node_that_is_suddenly_full_lets_work_wait_for_a_second(void **state)
+{
+	struct world w;
+	struct client c;
+	const char *text;
+	(void)state;
+	open_capped(&w);
+	client_open(&c, &w, 1);
+	struct conn *conn = w.shard->conns.first;
+	w.shard->config.process_memory = measure;
+	w.shard->config.cluster = &(struct shard_cluster){ .release_buffers = release_buffers };
+	measured_bytes = 2 * (uint64_t)CAP;
+
+	/* It has waited long enough for a tight node, but a full one lets nothing in. */
+	w.shard->clock.now_ms += 2000;
+	traffic_of(conn)->held_ms = w.shard->clock.now_ms - 1000;
+	for (uint32_t ms = 0; ms < 1000; ms++, w.shard->clock.now_ms++) {
+		memory_look(w.shard);
+		assert_int_equal(w.shard->memory.level, MEMORY_FULL);
+		assert_int_equal(memory_gate(conn, &text), ERR_AGAIN);
+	}
+	memory_look(w.shard);
+	assert_int_equal(memory_gate(conn, &text), ERR_RESOURCE_EXHAUSTED);
+
+	client_free(&c);
+	close_measured_node(&w);
+}
+
 static void a_checkpoint_is_not_forked_if_copied_pages_might_not_fit(void **state)
 {
 	struct world w;
@@ -644,6 +672,7 @@ int main(void)
 		cmocka_unit_test(a_tight_node_releases_the_buffers_of_its_links_but_not_in_every_turn),
 		cmocka_unit_test(a_node_slows_work_down_before_it_refuses_it_for_the_buffers_of_its_links),
 		cmocka_unit_test(a_node_above_its_cap_refuses_work_at_once),
+		cmocka_unit_test(a_node_that_is_suddenly_full_lets_work_wait_for_a_second),
 		cmocka_unit_test(a_checkpoint_is_not_forked_if_copied_pages_might_not_fit),
 		cmocka_unit_test(a_store_that_cannot_fit_is_refused_with_the_reason),
 		cmocka_unit_test(a_worker_that_waits_has_nothing_of_what_it_does_not_use),
