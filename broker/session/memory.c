@@ -181,6 +181,11 @@ static void shrink(struct shard *s)
 		m->least_excess = (int64_t)s->config.process_memory(s->config.ctx, true) - sum;
 }
 
+static bool must_close_connections(const struct shard *s)
+{
+	return s->memory.used > s->config.memory_cap && s->conns.buffer_bytes > s->config.memory_cap / 8;
+}
+
 void memory_look(struct shard *s)
 {
 	if (s->clock.now_ms >= s->memory.shrink_ms)
@@ -206,7 +211,7 @@ void memory_look(struct shard *s)
 	bool small = s->memory.level >= MEMORY_SHORT || (s->memory.small && used > cap / 2);
 	if (small != s->memory.small)
 		set_cache(s, small);
-	if (used > cap && s->conns.buffer_bytes > cap / 8)
+	if (must_close_connections(s))
 		conn_shed(s);
 	if (!s->idle)
 		conns_relieve(s);
@@ -261,13 +266,15 @@ enum err memory_gate(struct conn *c, const char **text)
 		return ERR_AGAIN;
 	traffic_of(c)->held_ms = 0;
 
-	/* A backlog of replication can fill a node in one turn and be gone a few turns later, as in a follower that has just taken over. */
-	const bool may_pass_soon = s->config.cluster && s->clock.now_ms - s->memory.tight_ms < PAUSE_MS;
-	if (s->memory.level == MEMORY_FULL && !may_pass_soon) {
+	/* A backlog of replication can fill a node in one turn and be gone a few turns later, as in a follower that has just taken over.
+	 * But input that waits keeps its buffer, and a refusal is better than a closed connection. */
+	const bool is_full = s->memory.level == MEMORY_FULL;
+	const bool may_wait = s->config.cluster && s->clock.now_ms - s->memory.tight_ms < PAUSE_MS && !must_close_connections(s);
+	if (is_full && !may_wait) {
 		*text = memory_refusal(s);
 		return ERR_RESOURCE_EXHAUSTED;
 	}
-	if (s->memory.level >= MEMORY_SHORT && has_its_portion(s, c->session)) {
+	if (!is_full && s->memory.level >= MEMORY_SHORT && has_its_portion(s, c->session)) {
 		s->counters.memory_refused_total++;
 		*text =
 			"this principal or its namespace has reached its share of memory_cap: the broker accepts only requests that finish or remove tasks";
@@ -275,7 +282,7 @@ enum err memory_gate(struct conn *c, const char **text)
 	}
 
 	const bool has_waited = held && s->clock.now_ms - held >= PAUSE_MS;
-	if (s->memory.level < MEMORY_TIGHT || (s->memory.level == MEMORY_TIGHT && has_waited))
+	if (s->memory.level < MEMORY_TIGHT || (!is_full && has_waited))
 		return ERR_OK;
 	s->counters.memory_paused_total += held == 0;
 	traffic_of(c)->held_ms = held ? held : s->clock.now_ms;

@@ -488,7 +488,7 @@ static void a_node_slows_work_down_before_it_refuses_it_for_the_buffers_of_its_l
 	close_measured_node(&w);
 }
 
-static void a_node_above_its_cap_refuses_work_at_once(void **state)
+static void a_node_above_its_cap_refuses_uploads_and_definitions_at_once(void **state)
 {
 	struct world w;
 	(void)state;
@@ -521,6 +521,19 @@ static void a_node_that_is_suddenly_full_lets_work_wait_for_a_second(void **stat
 		assert_int_equal(w.shard->memory.level, MEMORY_FULL);
 		assert_int_equal(memory_gate(conn, &text), ERR_AGAIN);
 	}
+
+	/* In the last moment of that second: a tenant with a large share waits too, but not input that would get its connection closed. */
+	w.shard->clock.now_ms--;
+	struct tenant *tenant = conn->session->tenant, as_it_was = *tenant;
+	tenant->key = 1;
+	tenant->held[STOCK_BUFFER_BYTES] = CAP / 16;
+	assert_int_equal(memory_gate(conn, &text), ERR_AGAIN);
+	*tenant = as_it_was;
+	w.shard->conns.buffer_bytes += CAP / 4;
+	assert_int_equal(memory_gate(conn, &text), ERR_RESOURCE_EXHAUSTED);
+	w.shard->conns.buffer_bytes -= CAP / 4;
+
+	w.shard->clock.now_ms++;
 	memory_look(w.shard);
 	assert_int_equal(memory_gate(conn, &text), ERR_RESOURCE_EXHAUSTED);
 
@@ -671,7 +684,7 @@ int main(void)
 		cmocka_unit_test(free_heap_pages_do_not_raise_the_level_soon_after_a_trim),
 		cmocka_unit_test(a_tight_node_releases_the_buffers_of_its_links_but_not_in_every_turn),
 		cmocka_unit_test(a_node_slows_work_down_before_it_refuses_it_for_the_buffers_of_its_links),
-		cmocka_unit_test(a_node_above_its_cap_refuses_work_at_once),
+		cmocka_unit_test(a_node_above_its_cap_refuses_uploads_and_definitions_at_once),
 		cmocka_unit_test(a_node_that_is_suddenly_full_lets_work_wait_for_a_second),
 		cmocka_unit_test(a_checkpoint_is_not_forked_if_copied_pages_might_not_fit),
 		cmocka_unit_test(a_store_that_cannot_fit_is_refused_with_the_reason),
