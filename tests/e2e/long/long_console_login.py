@@ -222,6 +222,23 @@ def a_change_of_the_principal_says_that_the_renewal_was_refused(scratch: pathlib
         browser.sees("The login could not be renewed", "dialog")
 
 
+def a_logout_outlasts_a_renewal_that_hangs(scratch: pathlib.Path) -> None:
+    company = Company(scratch, "keycloak", life=6)
+    gateway = company.gateway()
+    with Browser(scratch, ("localhost",)) as browser:
+        log_in(browser, company, f"{gateway.url}/#/queues")
+        shows(browser, "Principal: dev")
+        browser.value(HOLD_RENEWAL)
+        browser.until("Boolean(window.release)")
+        browser.press("Log out")
+        browser.sees("Log in", "h1")
+
+        browser.value("release()")
+        browser.until("window.isRenewed && (await navigator.locks.query()).held.length === 0")
+        browser.send("/refresh")
+        shows(browser, "Log in with")
+
+
 def without_a_refresh_token_a_popup_renews(scratch: pathlib.Path) -> None:
     company = Company(scratch, "dex", life=7)
     gateway = company.gateway(*WITH_GROUPS)
@@ -293,5 +310,6 @@ def an_older_broker_refuses_a_long_token_at_once_or_ignores_it(scratch: pathlib.
 if __name__ == "__main__":
     main([a_form_and_the_choices_outlast_expiries_in_two_tabs, a_change_of_the_principal_waits_for_a_renewal,
           a_renewal_does_not_undo_a_change_of_the_principal, a_change_of_the_principal_says_that_the_renewal_was_refused,
-          without_a_refresh_token_a_popup_renews, a_link_to_the_namespace_of_another_principal_offers_that_one,
-          the_gateway_adds_the_client_secret, an_older_broker_refuses_a_long_token_at_once_or_ignores_it])
+          a_logout_outlasts_a_renewal_that_hangs, without_a_refresh_token_a_popup_renews,
+          a_link_to_the_namespace_of_another_principal_offers_that_one, the_gateway_adds_the_client_secret,
+          an_older_broker_refuses_a_long_token_at_once_or_ignores_it])

@@ -3,7 +3,8 @@
 
 const SVG_TAGS = ['svg', 'svg:a', 'g', 'path', 'line', 'rect', 'text', 'title'];
 
-class Part {} // no JSON of a user can pass for one
+// No JSON of a user can pass for one.
+class Part {}
 
 // h('a.class', {attributes}, children...). `key` tells rows apart; other children are known by their place, empty ones counted.
 export function h(name, ...rest) {

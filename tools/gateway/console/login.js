@@ -4,7 +4,7 @@
 // 2. Tabs pass the tokens to each other. Only the refresh token survives a reload, in sessionStorage.
 // 3. A provider may revoke the login if a refresh token is used twice. So each set of tokens has a serial, a tab uses only the set that
 //    localStorage names, and only one tab gets the lock of that serial.
-// 4. A renewal, a change of the principal and a logout each set the cookie, so they take turns under one lock for all tabs.
+// 4. A renewal and a change of the principal both set the cookie. Unless they use a popup, they take turns under one lock for all tabs.
 import { connect, request, root, session, visit, vnet } from './api.js';
 import { h, redraw } from './dom.js';
 import { button } from './parts.js';
@@ -138,8 +138,8 @@ function refresh(use) {
   }));
 }
 
-// Only a login through the provider has renewals, and only its page is sure to have locks.
-export const inTurn = work => providerLogin() ? navigator.locks.request(KEY, work) : work();
+// A logout must not wait long for another tab. A page without HTTPS has no locks, and no renewals either.
+export const waitForLock = () => navigator.locks?.request(KEY, { signal: AbortSignal.timeout(RETRY_MS) }, () => {}).catch(() => {});
 
 // After the broker's refusal this tab does not try again. Another tab, in another namespace, still may.
 export function renewByRefresh() {
@@ -179,14 +179,14 @@ export async function switchPrincipal(principal) {
   const hasFreshTokens = () => areCurrent() && tokens.id && !isDue();
   if (!hasFreshTokens() && !canRefresh()) return byPopup(use);
 
-  return inTurn(async () => {
+  return navigator.locks.request(KEY, async () => {
     // The news of another tab's renewal can arrive after the lock, and a failed renewal keeps its serial locked for RETRY_MS.
     for (const end = Date.now() + 2 * RETRY_MS; Date.now() < end; await pause(100)) {
       if (hasFreshTokens()) return use(tokens);
       if (canRefresh() && await refresh(use)) return undefined;
 
-      const isRefused = !providerLogin() || (areCurrent() && !canRefresh());
-      if (isRefused) break;
+      // The user has logged out, or the renewal was refused.
+      if (!providerLogin() || (areCurrent() && !canRefresh())) break;
     }
     throw new Error('The login could not be renewed. Try again.');
   });

@@ -6,7 +6,8 @@ import { cluster, clusterTrouble } from './cluster.js';
 import { deadLetters } from './dead.js';
 import { draw, h, here, redraw } from './dom.js';
 import { group, groups } from './groups.js';
-import { canRefresh, forgetProviderLogin, inTurn, logInWith, providerLogin, renewalBanner, renewByRefresh, watchLogin } from './login.js';
+import { canRefresh, forgetProviderLogin, logInWith, providerLogin, renewalBanner, renewByRefresh, waitForLock,
+  watchLogin } from './login.js';
 import { overview } from './overview.js';
 import { action, badge, button, card, closeDialog, field, form, head, link, loaded, overlays, row } from './parts.js';
 import { namespacePicker, personName, principalPicker } from './pickers.js';
@@ -99,8 +100,9 @@ async function resume() {
 }
 
 // A renewal that is under way would set a new cookie. The other tabs are told only when the cookie is gone.
-function logOut() {
-  return inTurn(() => ask('DELETE', 'login').finally(forgetProviderLogin));
+async function logOut() {
+  await waitForLock();
+  await ask('DELETE', 'login').finally(forgetProviderLogin);
 }
 
 function login() {

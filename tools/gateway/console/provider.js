@@ -3,16 +3,17 @@
 import { root, send, visit } from './api.js';
 
 const KEY = `hillock ${root}`, TIMEOUT_MS = 10000, POPUP_MS = 10 * 60000, OF_POPUP = 'popup.', WEEK_MS = 7 * 24 * 3600000;
-// All tabs wait for a renewal, so it must end even if the connection to the gateway hangs.
-const RELAY_MS = 60000;
 const base64 = bytes => btoa(String.fromCharCode(...new Uint8Array(bytes))).replace(/\+/g, '-').replace(/\//g, '_').replace(/=/g, '');
 export const random = () => base64(crypto.getRandomValues(new Uint8Array(32)));
 export const claimsOf = token => JSON.parse(atob(token.split('.')[1].replace(/-/g, '+').replace(/_/g, '/')));
 const refusal = ({ error, error_description: text }, status) =>
   Object.assign(new Error(`The provider refused the login: ${error}${text ? ` (${text})` : ''}`), { status });
 
+// All tabs wait for a renewal, so it must end even if the connection hangs. The gateway's relay may need several requests to the provider.
+const fromGateway = (path, how) => send(path, { ...how, signal: AbortSignal.timeout(6 * TIMEOUT_MS) }).then(answer => answer.json());
+
 // {issuer, client_id, scopes, userinfo, relay}, or null. relay: the gateway has a client secret, and makes the token requests.
-export const provider = () => send('console/provider.json').then(answer => answer.json()).then(all => all.issuer ? all : null);
+export const provider = () => fromGateway('console/provider.json').then(all => all.issuer ? all : null);
 
 // A page that an attempt has led to starts no other by itself until its login has worked, so there is no loop of redirects.
 let tried = false;
@@ -37,7 +38,7 @@ async function discover({ issuer }) {
 // If the provider has refused, the error has its `status`.
 async function requestTokens(settings, grant) {
   const answer = settings.relay
-    ? await (await send('console/token', { method: 'POST', body: JSON.stringify(grant), signal: AbortSignal.timeout(RELAY_MS) })).json()
+    ? await fromGateway('console/token', { method: 'POST', body: JSON.stringify(grant) })
     : await json((await discover(settings)).token_endpoint, new URLSearchParams({ ...grant, client_id: settings.client_id }));
   if (!answer.id_token) throw Object.assign(new Error('The provider gave no ID token. The scopes must include openid.'), { status: 400 });
   return { id: answer.id_token, access: answer.access_token, refresh: answer.refresh_token };
