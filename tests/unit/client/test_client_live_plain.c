@@ -609,6 +609,10 @@ static void the_first_call_after_a_restart_of_the_broker_is_sent_on_the_new_conn
 	struct hlk *c = live_client(((struct live *)*state)->url);
 	struct hlk_answer answer;
 	live_restart(*state);
+
+	/* The kernel closes the sockets of an io_uring only some time after the process has ended. */
+	struct pollfd old = { .fd = c->link.fd, .events = POLLRDHUP };
+	assert_int_equal(poll(&old, 1, PATIENCE_MS), 1);
 	(void)poll(NULL, 0, 10); /* the library trusts a connection from which it has just read */
 
 	assert_int_equal(hlk_call_wait(c, &(struct hlk_call_options){ .service = "unserved" }, "", 0, &answer), HLK_NOT_DELIVERED);
