@@ -25,6 +25,12 @@ HOLD_RENEWAL = """void (real => { window.fetch = async (address, how) => {
     await new Promise(go => { window.release = go; });
     return real(address, how).finally(() => { window.isRenewed = true; });
 }; })(window.fetch)"""
+HOLD_NEW_TOKENS = """void (real => { window.fetch = async (address, how) => {
+    if (!String(how?.body).includes('grant_type=refresh_token')) return real(address, how);
+    const text = await (await real(address, how)).text();
+    await new Promise(go => { window.release = go; });
+    return new Response(text);
+}; })(window.fetch)"""
 
 
 def sign_in(browser: Browser) -> None:
@@ -74,6 +80,16 @@ def finish_form(browser: Browser) -> None:
     equal(browser.value(f"[window.mark, {TYPED}]"), [1, "half"], "the page and its form")
     browser.fill(name="half-filled" + ENTER)
     browser.until("!document.querySelector('dialog')")
+
+
+@contextlib.contextmanager
+def logged_in_as_dev(scratch: pathlib.Path) -> Iterator[tuple[Company, Gateway, Browser]]:
+    company = Company(scratch, "keycloak", life=6)
+    gateway = company.gateway()
+    with Browser(scratch, ("localhost",)) as browser:
+        log_in(browser, company, f"{gateway.url}/#/queues")
+        shows(browser, "Principal: dev")
+        yield company, gateway, browser
 
 
 @contextlib.contextmanager
@@ -158,11 +174,8 @@ def a_form_and_the_choices_outlast_expiries_in_two_tabs(scratch: pathlib.Path) -
 
 def a_change_of_the_principal_waits_for_a_renewal(scratch: pathlib.Path) -> None:
     """Both tabs choose, so that the choice meets a renewal by its own tab and one by another tab."""
-    company = Company(scratch, "keycloak", life=6)
-    gateway, provider = company.gateway(), company.provider
-    with Browser(scratch, ("localhost",)) as browser:
-        log_in(browser, company, f"{gateway.url}/#/queues")
-        shows(browser, "Principal: dev")
+    with logged_in_as_dev(scratch) as (company, gateway, browser):
+        provider = company.provider
         tabs = [browser.send("/window", "GET"), browser.send("/window/new", type="window")["handle"]]
         for tab in tabs:
             browser.send("/window", handle=tab)
@@ -188,11 +201,7 @@ def a_change_of_the_principal_waits_for_a_renewal(scratch: pathlib.Path) -> None
 
 
 def a_renewal_does_not_undo_a_change_of_the_principal(scratch: pathlib.Path) -> None:
-    company = Company(scratch, "keycloak", life=6)
-    gateway = company.gateway()
-    with Browser(scratch, ("localhost",)) as browser:
-        log_in(browser, company, f"{gateway.url}/#/queues")
-        shows(browser, "Principal: dev")
+    with logged_in_as_dev(scratch) as (company, _, browser):
         browser.press("Principal: dev")
         browser.value(NO_TIMEOUTS)
         with renewal_under_way(company):
@@ -209,11 +218,7 @@ def a_renewal_does_not_undo_a_change_of_the_principal(scratch: pathlib.Path) -> 
 
 
 def a_change_of_the_principal_says_that_the_renewal_was_refused(scratch: pathlib.Path) -> None:
-    company = Company(scratch, "keycloak", life=6)
-    gateway = company.gateway()
-    with Browser(scratch, ("localhost",)) as browser:
-        log_in(browser, company, f"{gateway.url}/#/queues")
-        shows(browser, "Principal: dev")
+    with logged_in_as_dev(scratch) as (company, _, browser):
         browser.press("Principal: dev")
         browser.value(NO_TIMEOUTS)
         with renewal_under_way(company):
@@ -223,11 +228,7 @@ def a_change_of_the_principal_says_that_the_renewal_was_refused(scratch: pathlib
 
 
 def a_logout_outlasts_a_renewal_that_hangs(scratch: pathlib.Path) -> None:
-    company = Company(scratch, "keycloak", life=6)
-    gateway = company.gateway()
-    with Browser(scratch, ("localhost",)) as browser:
-        log_in(browser, company, f"{gateway.url}/#/queues")
-        shows(browser, "Principal: dev")
+    with logged_in_as_dev(scratch) as (_, _, browser):
         browser.value(HOLD_RENEWAL)
         browser.until("Boolean(window.release)")
         browser.press("Log out")
@@ -237,6 +238,21 @@ def a_logout_outlasts_a_renewal_that_hangs(scratch: pathlib.Path) -> None:
         browser.until("window.isRenewed && (await navigator.locks.query()).held.length === 0")
         browser.send("/refresh")
         shows(browser, "Log in with")
+
+
+def tokens_that_arrive_after_a_logout_are_revoked(scratch: pathlib.Path) -> None:
+    with logged_in_as_dev(scratch) as (company, _, browser):
+        provider = company.provider
+        browser.value(HOLD_NEW_TOKENS)
+        browser.until("Boolean(window.release)")
+        browser.press("Log out")
+        browser.sees("Log in", "h1")
+        wait_until(lambda: provider.count("revocation_endpoint") == 1, "the revocation of the spent refresh token")
+        [newest] = provider.refresh_tokens
+
+        browser.value("release()")
+        wait_until(lambda: provider.count("revocation_endpoint", token=newest) == 1, "the revocation of the new refresh token")
+        equal(browser.value("[sessionStorage.length, localStorage.length]"), [0, 0], "what is stored after the logout")
 
 
 def without_a_refresh_token_a_popup_renews(scratch: pathlib.Path) -> None:
@@ -310,6 +326,6 @@ def an_older_broker_refuses_a_long_token_at_once_or_ignores_it(scratch: pathlib.
 if __name__ == "__main__":
     main([a_form_and_the_choices_outlast_expiries_in_two_tabs, a_change_of_the_principal_waits_for_a_renewal,
           a_renewal_does_not_undo_a_change_of_the_principal, a_change_of_the_principal_says_that_the_renewal_was_refused,
-          a_logout_outlasts_a_renewal_that_hangs, without_a_refresh_token_a_popup_renews,
+          a_logout_outlasts_a_renewal_that_hangs, tokens_that_arrive_after_a_logout_are_revoked, without_a_refresh_token_a_popup_renews,
           a_link_to_the_namespace_of_another_principal_offers_that_one, the_gateway_adds_the_client_secret,
           an_older_broker_refuses_a_long_token_at_once_or_ignores_it])

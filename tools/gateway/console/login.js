@@ -119,7 +119,10 @@ async function renewWith(fresh) {
 async function refreshLocked(serial) {
   const replace = next => providerLogin()?.serial === serial && (publish({ ...next, serial: random() }, providerLogin()), tokens);
   try {
-    return replace(await tokensByRefresh(tokens.refresh));
+    const fresh = await tokensByRefresh(tokens.refresh);
+    // A logout in the meantime could revoke only the spent token.
+    if (!providerLogin()) revoke(fresh.refresh).catch(() => {});
+    return replace(fresh);
   } catch (error) {
     if ([400, 401, 403].includes(error.status)) replace({});
     throw error;
