@@ -228,8 +228,11 @@ def a_change_of_the_principal_says_that_the_renewal_was_refused(scratch: pathlib
 
 
 def a_logout_outlasts_a_renewal_that_hangs(scratch: pathlib.Path) -> None:
-    with logged_in_as_dev(scratch) as (_, _, browser):
-        browser.value(HOLD_RENEWAL)
+    with logged_in_as_dev(scratch) as (company, _, browser):
+        with renewal_under_way(company):
+            company.provider.life = 600  # the new token must outlast the logout's wait
+            browser.value(HOLD_RENEWAL)
+
         browser.until("Boolean(window.release)")
         browser.press("Log out")
         browser.sees("Log in", "h1")
