@@ -25,6 +25,7 @@ HOLD_RENEWAL = """void (real => { window.fetch = async (address, how) => {
     await new Promise(go => { window.release = go; });
     return real(address, how).finally(() => { window.isRenewed = true; });
 }; })(window.fetch)"""
+HOLD_CHANGE = HOLD_RENEWAL.replace('"renew":true', '"principal":"ops"')
 HOLD_NEW_TOKENS = """void (real => { window.fetch = async (address, how) => {
     if (!String(how?.body).includes('grant_type=refresh_token')) return real(address, how);
     const text = await (await real(address, how)).text();
@@ -83,8 +84,8 @@ def finish_form(browser: Browser) -> None:
 
 
 @contextlib.contextmanager
-def logged_in_as_dev(scratch: pathlib.Path) -> Iterator[tuple[Company, Gateway, Browser]]:
-    company = Company(scratch, "keycloak", life=6)
+def logged_in_as_dev(scratch: pathlib.Path, life: int = 6) -> Iterator[tuple[Company, Gateway, Browser]]:
+    company = Company(scratch, "keycloak", life=life)
     gateway = company.gateway()
     with Browser(scratch, ("localhost",)) as browser:
         log_in(browser, company, f"{gateway.url}/#/queues")
@@ -243,6 +244,27 @@ def a_logout_outlasts_a_renewal_that_hangs(scratch: pathlib.Path) -> None:
         shows(browser, "Log in with")
 
 
+def a_logout_outlasts_a_change_of_the_principal_that_hangs(scratch: pathlib.Path) -> None:
+    with logged_in_as_dev(scratch, life=600) as (_, gateway, browser):
+        first = browser.send("/window", "GET")
+        browser.value(NO_TIMEOUTS)
+        browser.value(HOLD_CHANGE)
+        choose(browser, "Principal: dev", "ops")
+        browser.until("Boolean(window.release)")
+
+        browser.send("/window", handle=browser.send("/window/new", type="window")["handle"])
+        browser.open(f"{gateway.url}/#/queues")
+        browser.press("Log out")
+        browser.sees("Log in", "h1")
+
+        browser.send("/window", handle=first)
+        browser.until("localStorage.length === 0")
+        browser.value("release()")
+        browser.until("window.isRenewed && (await navigator.locks.query()).held.length === 0")
+        browser.send("/refresh")
+        shows(browser, "Log in with")
+
+
 def tokens_that_arrive_after_a_logout_are_revoked(scratch: pathlib.Path) -> None:
     with logged_in_as_dev(scratch) as (company, _, browser):
         provider = company.provider
@@ -329,6 +351,7 @@ def an_older_broker_refuses_a_long_token_at_once_or_ignores_it(scratch: pathlib.
 if __name__ == "__main__":
     main([a_form_and_the_choices_outlast_expiries_in_two_tabs, a_change_of_the_principal_waits_for_a_renewal,
           a_renewal_does_not_undo_a_change_of_the_principal, a_change_of_the_principal_says_that_the_renewal_was_refused,
-          a_logout_outlasts_a_renewal_that_hangs, tokens_that_arrive_after_a_logout_are_revoked, without_a_refresh_token_a_popup_renews,
+          a_logout_outlasts_a_renewal_that_hangs, a_logout_outlasts_a_change_of_the_principal_that_hangs,
+          tokens_that_arrive_after_a_logout_are_revoked, without_a_refresh_token_a_popup_renews,
           a_link_to_the_namespace_of_another_principal_offers_that_one, the_gateway_adds_the_client_secret,
           an_older_broker_refuses_a_long_token_at_once_or_ignores_it])

@@ -102,15 +102,13 @@ export async function logInWith(fresh, principal = providerLogin()?.isChosen ? p
   return adopt(fresh, await present(fresh, { principal }), Boolean(principal));
 }
 
+// If the user has logged out in the meantime, the cookie that came with the answer must go again.
+const readopt = (fresh, answer, isChosen) => providerLogin() ? adopt(fresh, answer, isChosen) : request('DELETE', 'login');
+
 // It stays the same principal, so that an open form is not sent with other rights.
 async function renewWith(fresh) {
   const login = providerLogin();
-  if (!login) return;
-
-  const answer = await present(fresh, { principal: login.principal, renew: true });
-  if (providerLogin()) await adopt(fresh, answer, login.isChosen);
-  // The user has logged out in the meantime.
-  else await request('DELETE', 'login');
+  if (login) await readopt(fresh, await present(fresh, { principal: login.principal, renew: true }), login.isChosen);
 }
 
 // ---- renewal ----
@@ -176,7 +174,7 @@ export async function switchPrincipal(principal) {
       visit(`${location.pathname}${location.hash}`);
       return inOwn;
     });
-    await adopt(fresh, answer, true);
+    await readopt(fresh, answer, true);
   };
 
   const hasFreshTokens = () => areCurrent() && tokens.id && !isDue();
