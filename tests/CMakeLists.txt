@@ -335,9 +335,11 @@ if(HILLOCK_SANITIZE STREQUAL "thread") # the C columns, against the broker of th
   set(table_arguments ${PROJECT_SOURCE_DIR}/build/release --c-worker $<TARGET_FILE:table_worker> "*/c_*")
 endif()
 set(table Python3::Interpreter ${CMAKE_CURRENT_SOURCE_DIR}/workers/table.py ${table_arguments})
-add_test(NAME worker_table COMMAND ${table} --part usual) # it runs forty workers at a time
+add_test(NAME worker_table COMMAND ${table} --part usual)
 add_test(NAME worker_table_rest COMMAND ${table} --part rest)
 set_tests_properties(worker_table worker_table_rest PROPERTIES LABELS "e2e;threads" TIMEOUT 600 PROCESSORS 2)
+# It starts about thirty workers for each processor at once, and they share one deadline.
+set_tests_properties(worker_table PROPERTIES RUN_SERIAL TRUE)
 if(NOT HILLOCK_SANITIZE)
   add_test(NAME worker_table_sample COMMAND ${table} --part sample)
   set_tests_properties(worker_table_sample PROPERTIES LABELS e2e TIMEOUT 600 COST 100)
@@ -441,4 +443,4 @@ endif()
 set_property(TEST e2e_scenarios_io_threads APPEND PROPERTY LABELS threads)
 add_dependencies(thread_tests hillockd)
 # The longest begin first, so that none of them runs alone at the end.
-set_tests_properties(e2e_scenarios_work worker_table test_log_faults test_io_os test_state_histories e2e_conformance PROPERTIES COST 100)
+set_tests_properties(e2e_scenarios_work test_log_faults test_io_os test_state_histories e2e_conformance PROPERTIES COST 100)

@@ -85,8 +85,10 @@ class Running:
 
 
 def run_jobs(jobs: Sequence[Job], slots: int, logs: pathlib.Path) -> Iterator[tuple[Job, Outcome]]:
-    """Starts the jobs in their order, and yields each one when it ends."""
-    waiting = list(jobs)
+    """Starts the jobs in their order, and yields each one when it ends.
+
+    Those that run alone come last. Each waits for all before it, so one in the middle would leave the processors idle."""
+    waiting = sorted(jobs, key=lambda job: job.slots > slots)
     running: list[Running] = []
     try:
         while waiting or running:

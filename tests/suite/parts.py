@@ -6,7 +6,7 @@ import dataclasses
 import os
 import pathlib
 import sys
-from collections.abc import Callable, Iterable
+from collections.abc import Callable
 
 import planted_bugs
 import released_scenarios
@@ -135,15 +135,10 @@ def fuzzers() -> list[Job]:
     return [fuzz(pathlib.Path(file).stem.removeprefix("fuzz_")) for file in tree.files("fuzz/fuzz_*.c", "fuzz/fuzz_*.cc")]
 
 
-def serial_ones_last(jobs: Iterable[Job]) -> list[Job]:
-    """A job that runs alone waits for all before it, so one in the middle would leave the processors idle."""
-    return sorted(jobs, key=lambda job: job.slots == ALONE)
-
-
 def long() -> list[Job]:
     blobs = tests("release", "e2e_blobs_kill9", "e2e_scenarios_blobs", "e2e_scenarios_blobs_s3")
     long_forms = [dataclasses.replace(job, timeout=HOUR) for job in under({"HILLOCK_E2E_LONG": "1"}, blobs)]
-    return serial_ones_last(long_forms + tests("release", "long", but=["platforms", *RELEASE_ONLY]))
+    return long_forms + tests("release", "long", but=["platforms", *RELEASE_ONLY])
 
 
 def platforms() -> list[Job]:
@@ -209,5 +204,5 @@ EVERYTHING = FULL | {
     "platforms": Part("reduced builds, inside another project, musl and arm64", "release without-tls minimal", platforms),
     "fresh": Part("the README and the tutorials on a new Debian 12 and 13, and the tests' packages and the TLS table on 13", "", fresh),
     "seldom": Part("containers, the chart, the release's files, and more seeds of the ledger", "release",
-                   lambda: serial_ones_last(tests("release", *RELEASE_ONLY)), WAITING),
+                   lambda: tests("release", *RELEASE_ONLY), WAITING),
 }

@@ -33,4 +33,4 @@ def job_for(name: str, *arguments: str) -> Job:
 
 def jobs() -> list[Job]:
     """Without a list, one job reports the cause, and is skipped or fails."""
-    return [job_for(name, name) for name in sorted(programs(), key=NEED_A_CORE.__contains__)] or [job_for("all_scenarios")]
+    return [job_for(name, name) for name in programs()] or [job_for("all_scenarios")]

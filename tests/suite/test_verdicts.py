@@ -31,6 +31,10 @@ class Verdicts(unittest.TestCase):
             [(_, outcome)] = run_jobs([Job("job", ["sh", "-c", script], timeout=0.1 if "sleep" in script else 60)], 1, self.folder)
             self.assertEqual((outcome.verdict, outcome.skips), (verdict, skips), script)
 
+    def test_a_job_that_runs_alone_comes_last(self):
+        jobs = [Job("alone", ["true"], slots=3), Job("shares", ["true"])]
+        self.assertEqual([job.name for job, _ in run_jobs(jobs, 2, self.folder)], ["shares", "alone"])
+
     def test_a_planted_bug_is_caught_only_by_a_failure_that_it_causes(self):
         (self.folder / "bug.patch").write_text("Caught-by: test_it\n")
         for status, text, passes_without_bug, expected in (
