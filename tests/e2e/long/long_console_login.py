@@ -19,6 +19,7 @@ from scenarios_gateway_provider import Company
 
 WITH_GROUPS = "--oidc-scopes", "openid,email,groups"
 TYPED = "document.querySelector('[name=name]').value"
+LASTS_LONG = "JSON.parse(localStorage[`hillock login ${location.origin}/`]).renewAt > Date.now() + 60000"
 NO_TIMEOUTS = "void (AbortSignal.timeout = () => undefined)"  # for a request that the test holds back
 HOLD_RENEWAL = """void (real => { window.fetch = async (address, how) => {
     if (!String(how?.body).includes('"renew":true')) return real(address, how);
@@ -26,6 +27,11 @@ HOLD_RENEWAL = """void (real => { window.fetch = async (address, how) => {
     return real(address, how).finally(() => { window.isRenewed = true; });
 }; })(window.fetch)"""
 HOLD_CHANGE = HOLD_RENEWAL.replace('"renew":true', '"principal":"ops"')
+HOLD_END_OF_LOGOUT = """void (real => { window.fetch = async (address, how) => {
+    const answer = await real(address, how);
+    if (how?.method === 'DELETE' && !window.endLogout) await new Promise(go => { window.endLogout = go; });
+    return answer;
+}; })(window.fetch)"""
 HOLD_NEW_TOKENS = """void (real => { window.fetch = async (address, how) => {
     if (!String(how?.body).includes('grant_type=refresh_token')) return real(address, how);
     const text = await (await real(address, how)).text();
@@ -163,6 +169,8 @@ def a_form_and_the_choices_outlast_expiries_in_two_tabs(scratch: pathlib.Path) -
         browser.sees("Principal: ops")
         equal((browser.value("window.mark"), provider.count("authorization_endpoint", prompt="none")), (2, 0), "reloads")
 
+        provider.life = 600  # a renewal during the logout would cause a second revocation
+        browser.until(LASTS_LONG)
         browser.press("Log out")
         browser.sees("Log in", "h1")
         equal(browser.value("[sessionStorage.length, localStorage.length]"), [0, 0], "what is stored after the logout")
@@ -229,17 +237,22 @@ def a_change_of_the_principal_says_that_the_renewal_was_refused(scratch: pathlib
 
 
 def a_logout_outlasts_a_renewal_that_hangs(scratch: pathlib.Path) -> None:
+    """The renewal sets its cookie after the gateway has ended the login, and before the page has heard of that."""
     with logged_in_as_dev(scratch) as (company, _, browser):
+        browser.value(NO_TIMEOUTS)
         with renewal_under_way(company):
-            company.provider.life = 600  # the new token must outlast the logout's wait
+            company.provider.life = 600  # the new token must not expire while it is held
             browser.value(HOLD_RENEWAL)
 
         browser.until("Boolean(window.release)")
+        browser.value(HOLD_END_OF_LOGOUT)
         browser.press("Log out")
-        browser.sees("Log in", "h1")
+        browser.until("Boolean(window.endLogout)")
 
         browser.value("release()")
         browser.until("window.isRenewed && (await navigator.locks.query()).held.length === 0")
+        browser.value("endLogout()")
+        browser.sees("Log in", "h1")
         browser.send("/refresh")
         shows(browser, "Log in with")
 
@@ -254,6 +267,7 @@ def a_logout_outlasts_a_change_of_the_principal_that_hangs(scratch: pathlib.Path
 
         browser.send("/window", handle=browser.send("/window/new", type="window")["handle"])
         browser.open(f"{gateway.url}/#/queues")
+        browser.value(NO_TIMEOUTS)  # a logout that waits for the other tab then never ends
         browser.press("Log out")
         browser.sees("Log in", "h1")
 

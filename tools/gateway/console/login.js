@@ -5,7 +5,7 @@
 // 3. A provider may revoke the login if a refresh token is used twice. So each set of tokens has a serial, a tab uses only the set that
 //    localStorage names, and only one tab gets the lock of that serial.
 // 4. A renewal and a change of the principal both set the cookie. Unless they use a popup, they take turns under one lock for all tabs.
-import { connect, request, root, session, visit, vnet } from './api.js';
+import { ask, connect, request, root, session, visit, vnet } from './api.js';
 import { h, redraw } from './dom.js';
 import { button } from './parts.js';
 import { claimsOf, provider, random, revoke, tokensByPopup, tokensByRefresh } from './provider.js';
@@ -66,6 +66,13 @@ function receive(news) {
 export function forgetProviderLogin() {
   if (tokens.refresh) revoke(tokens.refresh).catch(() => {});
   return publish({}, null, true);
+}
+
+// It waits for nothing, because the user may close the tab. A renewal that is under way finds the storage empty, and undoes itself.
+// The other tabs are told only when the cookie is gone.
+export function logOut() {
+  write('localStorage', null);
+  return ask('DELETE', 'login').finally(forgetProviderLogin);
 }
 
 // ---- at the gateway ----
@@ -138,9 +145,6 @@ function refresh(use) {
     await pause(RETRY_MS);
   }));
 }
-
-// A logout must not wait long for another tab. A page without HTTPS has no locks, and no renewals either.
-export const waitForLock = () => navigator.locks?.request(KEY, { signal: AbortSignal.timeout(RETRY_MS) }, () => {}).catch(() => {});
 
 // After the broker's refusal this tab does not try again. Another tab, in another namespace, still may.
 export function renewByRefresh() {

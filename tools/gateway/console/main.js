@@ -6,8 +6,7 @@ import { cluster, clusterTrouble } from './cluster.js';
 import { deadLetters } from './dead.js';
 import { draw, h, here, redraw } from './dom.js';
 import { group, groups } from './groups.js';
-import { canRefresh, forgetProviderLogin, logInWith, providerLogin, renewalBanner, renewByRefresh, waitForLock,
-  watchLogin } from './login.js';
+import { canRefresh, forgetProviderLogin, logInWith, logOut, providerLogin, renewalBanner, renewByRefresh, watchLogin } from './login.js';
 import { overview } from './overview.js';
 import { action, badge, button, card, closeDialog, field, form, head, link, loaded, overlays, row } from './parts.js';
 import { namespacePicker, personName, principalPicker } from './pickers.js';
@@ -97,12 +96,6 @@ async function resume() {
     await new Promise(go => setTimeout(go, RETRY_MS));
   }
   redraw();
-}
-
-// A renewal that is under way would set a new cookie. The other tabs are told only when the cookie is gone.
-async function logOut() {
-  await waitForLock();
-  await ask('DELETE', 'login').finally(forgetProviderLogin);
 }
 
 function login() {
