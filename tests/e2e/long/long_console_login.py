@@ -248,6 +248,8 @@ def a_logout_outlasts_a_renewal_that_hangs(scratch: pathlib.Path) -> None:
         browser.value(HOLD_END_OF_LOGOUT)
         browser.press("Log out")
         browser.until("Boolean(window.endLogout)")
+        equal(browser.value("[sessionStorage.length, localStorage.length]"), [0, 0], "what is stored during the logout")
+        wait_until(lambda: company.provider.count("revocation_endpoint") == 1, "the revocation of the refresh token")
 
         browser.value("release()")
         browser.until("window.isRenewed && (await navigator.locks.query()).held.length === 0")

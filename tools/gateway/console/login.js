@@ -63,15 +63,21 @@ function receive(news) {
 }
 
 // The logout does not wait for the revocation, which the provider may not offer.
-export function forgetProviderLogin() {
+function dropLogin() {
   if (tokens.refresh) revoke(tokens.refresh).catch(() => {});
+  keep({});
+  write('localStorage', null);
+}
+
+export function forgetProviderLogin() {
+  dropLogin();
   return publish({}, null, true);
 }
 
 // It waits for nothing, because the user may close the tab. A renewal that is under way finds the storage empty, and undoes itself.
 // The other tabs are told only when the cookie is gone.
 export function logOut() {
-  write('localStorage', null);
+  dropLogin();
   return ask('DELETE', 'login').finally(forgetProviderLogin);
 }
 
