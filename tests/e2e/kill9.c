@@ -218,7 +218,8 @@ static void count_open(const struct hlk_queue_row *row, void *ctx)
 	((struct counted *)ctx)->open = row->ready + row->leased + row->scheduled;
 }
 
-/* Waits until the queue is empty, through another client. */
+/* Waits until the queue is empty, through another client. It gives up only if the queue stops shrinking, because what is left then
+ * counts as lost. */
 static bool drained(struct run *r)
 {
 	struct hlk *c = NULL;
@@ -227,12 +228,20 @@ static bool drained(struct run *r)
 		(void)fprintf(stderr, "the broker does not answer: %s\n", error.text);
 		return false;
 	}
-	struct counted counted = { 1 };
-	for (uint64_t until = now_ns() + 60000000000u; counted.open > 0 && now_ns() < until;) {
+
+	const uint64_t patience_ns = 60000000000u;
+	struct counted counted = { UINT64_MAX };
+	uint64_t fewest = counted.open, shrunk_ns = now_ns();
+	while (counted.open > 0 && now_ns() - shrunk_ns < patience_ns) {
 		if (hlk_queue_show(c, "kill9.v1.Task", count_open, &counted) == HLK_NOT_FOUND)
 			counted.open = 0;
+		if (counted.open < fewest) {
+			fewest = counted.open;
+			shrunk_ns = now_ns();
+		}
 		pause_ms(10);
 	}
+
 	hlk_close(c, 1000);
 	return counted.open == 0;
 }
