@@ -2,6 +2,7 @@
 
 Usage: run.py scenarios_up BUILD_DIR [TEST...]"""
 
+import errno
 import json
 import os
 import pathlib
@@ -11,6 +12,7 @@ import signal
 import socket
 import subprocess
 import sys
+import urllib.parse
 import urllib.request
 
 from broker import HILLOCK, WAIT_S, Broker, Process, Skip, contains, equal, main, wait_until
@@ -73,6 +75,37 @@ def servers_come_back_and_end_with_it(scratch: pathlib.Path) -> None:
     wait_until(lambda: sum(map(gone, pids)) == 2, "the end of both")
     up = Process([HILLOCK, "up", home, *ANY, "-o", "json"])
     contains(get(json.loads(greeting(up))["metrics"]), 'queue="t.Kept",state="ready"} 1\n')
+    equal(up.end(signal.SIGTERM), 0, "its end")
+
+
+def the_ports_stay_taken_while_the_servers_are_down(scratch: pathlib.Path) -> None:
+    """The kernel gives a port that nobody holds to the next program that asks for any port."""
+    up = Process([HILLOCK, "up", scratch, *ANY, "-o", "json"])
+    told = json.loads(greeting(up))
+    addresses = {name: ("127.0.0.1", urllib.parse.urlsplit(told[name]).port) for name in ("metrics", "console", "broker")}
+
+    def listens(address: tuple[str, int | None]) -> bool:
+        with socket.socket() as probe:
+            return probe.connect_ex(address) == 0
+
+    def is_taken(address: tuple[str, int | None]) -> bool:
+        with socket.socket() as rival:
+            try:
+                rival.bind(address)
+            except OSError as error:
+                return error.errno == errno.EADDRINUSE
+        return False
+
+    up.process.send_signal(signal.SIGSTOP)
+    for name in ("broker", "gateway"):
+        os.kill(int((scratch / f"{name}.pid").read_text()), signal.SIGKILL)
+    wait_until(lambda: not any(map(listens, addresses.values())), "the end of both servers")
+    equal([name for name, address in addresses.items() if not is_taken(address)], [], "the ports that another program can take")
+
+    up.process.send_signal(signal.SIGCONT)
+    for name in ("broker", "gateway"):
+        up.wait_for(f"the {name} is back")
+    equal([name for name, address in addresses.items() if not listens(address)], [], "the ports on which no server listens")
     equal(up.end(signal.SIGTERM), 0, "its end")
 
 
@@ -152,5 +185,6 @@ def a_directory_keeps_its_key_window(scratch: pathlib.Path) -> None:
         equal(up.end(signal.SIGINT), 0, "Ctrl-C")
 
 
-main([what_it_prints_works_open_and_closed, servers_come_back_and_end_with_it, a_start_that_fails_says_why, default_ports_give_way,
-      a_gateway_counts_by_route, a_gateway_is_ready_while_its_broker_answers, a_directory_keeps_its_key_window])
+main([what_it_prints_works_open_and_closed, servers_come_back_and_end_with_it, the_ports_stay_taken_while_the_servers_are_down,
+      a_start_that_fails_says_why, default_ports_give_way, a_gateway_counts_by_route, a_gateway_is_ready_while_its_broker_answers,
+      a_directory_keeps_its_key_window])

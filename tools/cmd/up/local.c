@@ -39,15 +39,40 @@ bool path_read(struct path path, char word[128])
 	return good;
 }
 
-bool port_is_free(unsigned port)
+/* Returns the socket, or -1. The servers set SO_REUSEADDR too, so they can use the port as long as this socket does not listen. */
+static int bind_loopback(unsigned port)
 {
 	const struct sockaddr_in at = { .sin_family = AF_INET, .sin_port = htons((uint16_t)port), .sin_addr.s_addr = htonl(INADDR_LOOPBACK) };
-	int fd = socket(AF_INET, SOCK_STREAM | SOCK_CLOEXEC, 0), one = 1;
-	bool bound = fd >= 0 && setsockopt(fd, SOL_SOCKET, SO_REUSEADDR, &one, sizeof one) == 0 &&
-		     bind(fd, (const struct sockaddr *)(const void *)&at, sizeof at) == 0;
+	const int fd = socket(AF_INET, SOCK_STREAM | SOCK_CLOEXEC, 0), one = 1;
+	if (fd < 0)
+		return -1;
+
+	if (setsockopt(fd, SOL_SOCKET, SO_REUSEADDR, &one, sizeof one) != 0 ||
+	    bind(fd, (const struct sockaddr *)(const void *)&at, sizeof at) != 0) {
+		(void)close(fd);
+		return -1;
+	}
+	return fd;
+}
+
+bool port_is_free(unsigned port)
+{
+	const int fd = bind_loopback(port);
 	if (fd >= 0)
 		(void)close(fd);
-	return bound;
+	return fd >= 0;
+}
+
+int port_hold_any(unsigned *port)
+{
+	struct sockaddr_in at = { 0 };
+	socklen_t size = sizeof at;
+	const int fd = bind_loopback(0);
+	if (fd >= 0)
+		ENSURE(getsockname(fd, (struct sockaddr *)(void *)&at, &size) == 0);
+
+	*port = ntohs(at.sin_port);
+	return fd;
 }
 
 bool local_start(struct local *l, const char *const argv[])

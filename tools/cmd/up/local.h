@@ -16,6 +16,9 @@ struct path path_of(const char *dir, const char *name, const char *end);
 bool path_write(struct path path, const char *format, ...) PRINTF_LIKE(2, 3); /* false after a message */
 bool path_read(struct path path, char word[128]);
 bool port_is_free(unsigned port);
+/* Picks a free port on loopback, and returns a socket that holds it. A server can listen there, but until the socket is closed the kernel
+ * gives the port to no program that asks for just any port. If none can be held, it returns -1 and *port is 0. */
+int port_hold_any(unsigned *port);
 
 /* argv[0] is a program of ours. False after a message. */
 bool local_start(struct local *l, const char *const argv[]);

@@ -11,7 +11,7 @@
 #include <sys/wait.h>
 #include <unistd.h>
 
-enum { BROKER, GATEWAY, SERVERS, METRICS = SERVERS };
+enum { BROKER, GATEWAY, SERVERS, METRICS = SERVERS, PORTS };
 enum { LOG_LINE_BYTES = 8192, REST_MS = 500, SOCKET_PATH_MAX = 107, LOOKS_UNTOLD = SAY_AFTER_MS / LOOK_MS };
 enum { LINGER_MS = 1000 }; /* the kernel keeps the ports of a killed broker for a moment */
 
@@ -35,6 +35,7 @@ struct up {
 	struct up_listen listen;
 	struct path socket; /* its URL; "": the directory's name does not fit into one */
 	struct local servers[SERVERS];
+	int held_ports[PORTS]; /* the sockets of port_hold_any, or -1 */
 	int stop;
 };
 
@@ -112,8 +113,8 @@ static bool read_settings(struct up *u)
 	return good;
 }
 
-/* The port of an option. A default that is taken gives way to a free port. *wait_ms is how long it may still wait for that one. */
-static unsigned choose_port(const struct up *u, int which, int *wait_ms)
+/* The port of an option, or 0 for a free one. A default that is taken gives way. *wait_ms is how long it may still wait for that one. */
+static unsigned wanted_port(const struct up *u, int which, int *wait_ms)
 {
 	const char *name = options[which].name;
 	const unsigned port = (unsigned)args_number(u->args, name);
@@ -128,6 +129,22 @@ static unsigned choose_port(const struct up *u, int which, int *wait_ms)
 
 	cli_say("port %u is taken, so a free one is used; choose one with --%s", port, name);
 	return 0;
+}
+
+/* A free port is picked here and held. If the server picked it, any program could get it between a crash and the restart. */
+static unsigned choose_port(struct up *u, int which, int *wait_ms)
+{
+	unsigned port = wanted_port(u, which, wait_ms);
+	if (port == 0)
+		u->held_ports[which] = port_hold_any(&port);
+	return port;
+}
+
+static void release_ports(const struct up *u)
+{
+	for (int which = 0; which < PORTS; which++)
+		if (u->held_ports[which] >= 0)
+			(void)close(u->held_ports[which]);
 }
 
 /* Uses an address of the setting listen if that serves loopback and fits the option, and else adds one. Returns its index. */
@@ -342,7 +359,7 @@ static void run(struct up *u, struct cli *cli)
 static int up_run(struct cli *cli)
 {
 	struct up u = { .servers = { { .dir = u.dir, .name = "broker" }, { .dir = u.dir, .name = "gateway" } }, .stop = cli_stop_fd(),
-			.args = &cli->args };
+			.args = &cli->args, .held_ports = { -1, -1, -1 } };
 	if (args_given(&cli->args, "server"))
 		return cli_usage(cli,
 			"--server does not apply, because up starts its own broker; use --port, or run hillock gateway for an existing broker");
@@ -364,6 +381,7 @@ static int up_run(struct cli *cli)
 		code = goes_on(u.stop, 0) ? CLI_UNAVAILABLE : CLI_OK;
 		(void)unlink(told.text);
 		locals_stop(u.servers, SERVERS);
+		release_ports(&u);
 		up_words_free(&u.broker);
 		up_words_free(&u.listen.urls);
 	} else {
