@@ -2,12 +2,12 @@
 
 import json
 import pathlib
-import socket
 import subprocess
 from collections.abc import Sequence
 from typing import Any
 
 from broker import HILLOCK, WAIT_S, Broker, Process, equal, offline
+from ports import free_port
 
 SMALL = {"segment_size": "1MiB", "batch_size": "256KiB"}
 SETTINGS = {**SMALL, "session_grace": "20s"}
@@ -27,12 +27,6 @@ def ask(url: str, vnet: str, *args: object) -> Any:
 
 def moves(url: str) -> list[tuple[str, ...]]:
     return [(row["vnet"], row["state"], row["cleanup"]) for row in json.loads(run(url, "namespace", "ls", "-o", "json"))]
-
-
-def free_port() -> int:
-    with socket.socket() as probe:
-        probe.bind(("127.0.0.1", 0))
-        return int(probe.getsockname()[1])
 
 
 def make_copy(source: pathlib.Path, target: pathlib.Path, vnet: str, flags: Sequence[object] = ()) -> None:

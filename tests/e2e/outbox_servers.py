@@ -11,13 +11,14 @@ from collections.abc import Iterator
 
 import postgres
 from broker import Process, Skip
+from ports import free_port
 
 
 def pgbouncer(config: pathlib.Path, server: postgres.Postgres) -> int:
     """Starts one in transaction mode, and returns its port."""
     if not (program := shutil.which("pgbouncer", path="/usr/sbin:/usr/bin")):
         raise Skip("pgbouncer is not installed")
-    port = postgres.free_port()
+    port = free_port()
     config.write_text(f"[databases]\n* = host=127.0.0.1 port={server.port} user=postgres\n[pgbouncer]\nlisten_addr = 127.0.0.1\n"
                       f"listen_port = {port}\nunix_socket_dir =\nauth_type = any\npool_mode = transaction\nlog_connections = 0\n"
                       "log_disconnections = 0\n")

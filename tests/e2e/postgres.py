@@ -15,12 +15,13 @@ import pwd
 import re
 import shutil
 import signal
-import socket
 import subprocess
 import tempfile
 import time
 from collections.abc import Iterable
 from typing import Any
+
+from ports import free_port
 
 SCHEMA = pathlib.Path(__file__).resolve().parents[2] / "tools/outbox/schema.sql"
 WAIT_S = 120
@@ -61,12 +62,6 @@ def programs() -> pathlib.Path | None:
 def description() -> str:
     folder = programs()
     return f"PostgreSQL {'.'.join(map(str, version_in(folder)))} in {folder}" if folder else "no PostgreSQL"
-
-
-def free_port() -> int:
-    with socket.socket() as probe:
-        probe.bind(("127.0.0.1", 0))
-        return int(probe.getsockname()[1])
 
 
 def unprivileged() -> dict[str, Any]:

@@ -9,7 +9,7 @@ import urllib.parse
 
 from broker import HILLOCK, WAIT_S, Process, contains, equal, main, wait_until
 from long_vendors import REFUSED, UNAVAILABLE, Site
-from proxies import free_port
+from ports import free_port
 from vendors import Provider
 
 ANN = {"ann": "corp:sub=u1"}

@@ -24,7 +24,7 @@ from celery_site import WAIT_S, Reader, Site, celery, eventually, hillock, kombu
 from cluster import Cluster
 from disks import small_disk
 from package import ROOT
-from postgres import free_port
+from ports import free_port
 
 Exchange, Queue = kombu.Exchange, kombu.Queue
 Misconfigured = celery.exceptions.ImproperlyConfigured

@@ -17,7 +17,7 @@ from browser import ENTER, Browser
 from gateway import Gateway
 from long_upgrade import release
 from npm_tools import installed
-from proxies import free_port
+from ports import free_port
 
 ROOT_TOKEN = "0123456789abcdef0123"
 

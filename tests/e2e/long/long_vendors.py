@@ -15,7 +15,7 @@ from browser import ENTER, Browser
 from gateway import Gateway
 from long_single_sign_on import ROOT_TOKEN, define, shows
 from long_upgrade import release
-from proxies import free_port
+from ports import free_port
 from vendors import Provider, group_ids
 
 RECIPES = pathlib.Path(__file__).resolve().parents[3] / "docs/operate/identity-providers.md"

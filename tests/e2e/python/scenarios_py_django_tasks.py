@@ -20,7 +20,7 @@ from broker import BUILD, RUN, WAIT_S, Process, contains, equal, main, wait_unti
 from conda_python import django_6
 from outbox_site import database, with_site
 from package import continue_with, hillock
-from postgres import free_port
+from ports import free_port
 
 continue_with(django_6)
 PROJECT = pathlib.Path(__file__).resolve().with_name("django_project")

@@ -12,6 +12,7 @@ import postgres
 from broker import HILLOCK, Broker, Process, Skip, contains, equal, main, wait_until
 from outbox import Outbox, Relay, check_order, keys, literal, require_outbox
 from outbox_servers import SlowRequests
+from ports import free_port
 
 
 def error_of(box: Outbox, statement: str) -> str:
@@ -282,7 +283,7 @@ def a_guest_of_a_namespace_is_told_that_it_cannot_run_the_relay(scratch: pathlib
 def it_works_through_pgbouncer(scratch: pathlib.Path) -> None:
     if not (program := shutil.which("pgbouncer", path="/usr/sbin:/usr/bin")):
         raise Skip("pgbouncer is not installed")
-    box, port = Outbox(scratch), postgres.free_port()
+    box, port = Outbox(scratch), free_port()
     (config := box.server.folder / "pgbouncer.ini").write_text(
         f"[databases]\n* = host=127.0.0.1 port={box.server.port} user=postgres\n[pgbouncer]\nlisten_addr = 127.0.0.1\n"
         f"listen_port = {port}\n"

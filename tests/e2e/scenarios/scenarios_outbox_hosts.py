@@ -14,6 +14,7 @@ import postgres
 from broker import HILLOCK, WAIT_S, Broker, Process, Skip, contains, equal, main
 from outbox import Outbox, require_outbox
 from outbox_servers import demote, pgbouncer, silent_port
+from ports import free_port
 
 
 def url_of(box: Outbox, *ports: int, user: str = "postgres") -> str:
@@ -29,7 +30,7 @@ def run(status: int, url: str, *args: str, **variables: str) -> str:
 
 def an_error_has_the_reason_of_each_host(scratch: pathlib.Path) -> None:
     box = Outbox(scratch)
-    text = run(4, url_of(box, postgres.free_port(), box.server.port, user="stranger:hunter2"))
+    text = run(4, url_of(box, free_port(), box.server.port, user="stranger:hunter2"))
     for reason in "Connection refused", "Is the server running", 'role "stranger" does not exist':
         contains(text, reason)
     assert text.count("\n") == 1 and "hunter2" not in text, text

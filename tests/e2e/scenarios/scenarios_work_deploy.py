@@ -10,14 +10,10 @@ import socket
 import subprocess
 
 from broker import HILLOCK, WAIT_S, Broker, Process, contains, equal, main, wait_until
+from ports import free_port
 
 VARIABLE = "HILLOCK_HEALTH_LISTEN"
 LOOPBACK = "127.0.0.1"
-
-
-def free_port() -> int:
-    with socket.create_server((LOOPBACK, 0)) as server:
-        return int(server.getsockname()[1])
 
 
 def start(url: str, address: str, *args: str) -> Process:

@@ -12,14 +12,10 @@ from typing import Any, Optional
 
 from broker import BUILD, WAIT_S, Process, Skip, equal, wait_until
 from gateway import Answer, WebSocket
+from ports import free_port
 
 MANUAL = pathlib.Path(__file__).resolve().parents[3] / "docs/operate/gateway.md"
 CERTS, PREFIX = BUILD / "tests/certs", "/hillock"
-
-
-def free_port() -> int:
-    with socket.create_server(("127.0.0.1", 0)) as listener:
-        return int(listener.getsockname()[1])
 
 
 def program(name: str) -> str:
