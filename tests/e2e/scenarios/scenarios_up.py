@@ -80,6 +80,7 @@ def servers_come_back_and_end_with_it(scratch: pathlib.Path) -> None:
 
 def the_ports_stay_taken_while_the_servers_are_down(scratch: pathlib.Path) -> None:
     """The kernel gives a port that nobody holds to the next program that asks for any port."""
+    (scratch / "hillockd.conf").write_text('listen = {"http://127.0.0.1:0"}\n')
     up = Process([HILLOCK, "up", scratch, *ANY, "-o", "json"])
     told = json.loads(greeting(up))
     addresses = {name: ("127.0.0.1", urllib.parse.urlsplit(told[name]).port) for name in ("metrics", "console", "broker")}

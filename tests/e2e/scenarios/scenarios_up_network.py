@@ -133,6 +133,19 @@ def every_address_of_listen_works_and_survives_a_crash(scratch: pathlib.Path) ->
         equal("ignored" in stop(up), False, up.text)
 
 
+def a_free_port_is_none_that_is_named_elsewhere(scratch: pathlib.Path) -> None:
+    """The kernel prefers odd ports in the lower half of its range, so it offers the named ones first."""
+    first, _ = two_machines(scratch)
+    first.run("echo 40000 40015 >/proc/sys/net/ipv4/ip_local_port_range")
+    settings = 'listen = {"tcp://0.0.0.0:40001", "tcp://127.0.0.1:40003"}\n'
+
+    up = first.up(settings, "--port 40005 --http-port 40007 --metrics-port 0 -o json")
+    told = json.loads(up.output())
+    equal((told["broker"], told["console"]), ("tcp://127.0.0.1:40005", "http://127.0.0.1:40007"), "the named addresses")
+    contains(first.run(f"curl -sS {told['metrics']}"), "hillock_")
+    stop(up)
+
+
 def what_it_does_not_use_is_named(scratch: pathlib.Path) -> None:
     first, _ = two_machines(scratch)
     settings = f'data = "{scratch}/elsewhere"\nblob_s3_bucket = "unused"\n'
@@ -148,4 +161,5 @@ def what_it_does_not_use_is_named(scratch: pathlib.Path) -> None:
 
 
 main([the_manual_leads_to_a_worker_on_a_second_machine, what_it_says_about_access_is_what_another_machine_gets,
-      metrics_on_the_network_are_named, every_address_of_listen_works_and_survives_a_crash, what_it_does_not_use_is_named])
+      metrics_on_the_network_are_named, every_address_of_listen_works_and_survives_a_crash, a_free_port_is_none_that_is_named_elsewhere,
+      what_it_does_not_use_is_named])

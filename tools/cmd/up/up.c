@@ -11,7 +11,7 @@
 #include <sys/wait.h>
 #include <unistd.h>
 
-enum { BROKER, GATEWAY, SERVERS, METRICS = SERVERS, PORTS };
+enum { BROKER, GATEWAY, SERVERS, METRICS = SERVERS };
 enum { LOG_LINE_BYTES = 8192, REST_MS = 500, SOCKET_PATH_MAX = 107, LOOKS_UNTOLD = SAY_AFTER_MS / LOOK_MS };
 enum { LINGER_MS = 1000 }; /* the kernel keeps the ports of a killed broker for a moment */
 
@@ -35,7 +35,7 @@ struct up {
 	struct up_listen listen;
 	struct path socket; /* its URL; "": the directory's name does not fit into one */
 	struct local servers[SERVERS];
-	int held_ports[PORTS]; /* the sockets of port_hold_any, or -1 */
+	struct buf held_ports; /* of int: the sockets of port_hold_any */
 	int stop;
 };
 
@@ -113,8 +113,8 @@ static bool read_settings(struct up *u)
 	return good;
 }
 
-/* The port of an option, or 0 for a free one. A default that is taken gives way. *wait_ms is how long it may still wait for that one. */
-static unsigned wanted_port(const struct up *u, int which, int *wait_ms)
+/* The port of an option. A default that is taken gives way to a free port. *wait_ms is how long it may still wait for that one. */
+static unsigned choose_port(const struct up *u, int which, int *wait_ms)
 {
 	const char *name = options[which].name;
 	const unsigned port = (unsigned)args_number(u->args, name);
@@ -129,22 +129,6 @@ static unsigned wanted_port(const struct up *u, int which, int *wait_ms)
 
 	cli_say("port %u is taken, so a free one is used; choose one with --%s", port, name);
 	return 0;
-}
-
-/* A free port is picked here and held. If the server picked it, any program could get it between a crash and the restart. */
-static unsigned choose_port(struct up *u, int which, int *wait_ms)
-{
-	unsigned port = wanted_port(u, which, wait_ms);
-	if (port == 0)
-		u->held_ports[which] = port_hold_any(&port);
-	return port;
-}
-
-static void release_ports(const struct up *u)
-{
-	for (int which = 0; which < PORTS; which++)
-		if (u->held_ports[which] >= 0)
-			(void)close(u->held_ports[which]);
 }
 
 /* Uses an address of the setting listen if that serves loopback and fits the option, and else adds one. Returns its index. */
@@ -171,6 +155,53 @@ static void choose_addresses(struct up *u)
 		u->socket = path_of("unix:/", u->dir, "/socket");
 		(void)up_listen_add(&u->listen, u->socket.text);
 	}
+}
+
+/* Returns a free port that none of our addresses names, or 0. A rejected port stays held too, so that the kernel offers another. */
+static unsigned hold_unnamed_port(struct up *u)
+{
+	for (;;) {
+		unsigned port;
+		const int fd = port_hold_any(&port);
+		if (fd < 0)
+			return 0;
+		buf_append(&u->held_ports, &fd, sizeof fd);
+
+		const bool is_named = up_listen_takes_port(&u->listen, port) || url_covers_loopback(u->console, port);
+		if (!is_named)
+			return port;
+	}
+}
+
+/* If the URL asks for any port of 127.0.0.1, writes it with a held port and returns true. */
+static bool pick_port(struct up *u, const char *url, char picked[UP_URL_BYTES])
+{
+	const char *address = strstr(url, "://");
+	if (!address || strcmp(address, "://127.0.0.1:0") != 0)
+		return false;
+
+	(void)snprintf(picked, UP_URL_BYTES, "%.*s://127.0.0.1:%u", (int)(address - url), url, hold_unnamed_port(u));
+	return true;
+}
+
+/* If a server picked its own port, any program could get that port between a crash and the restart. */
+static void hold_free_ports(struct up *u)
+{
+	char picked[UP_URL_BYTES];
+	if (pick_port(u, u->console, picked))
+		memcpy(u->console, picked, sizeof picked);
+
+	for (uint32_t i = 0; i < u->listen.urls.count; i++)
+		if (pick_port(u, u->listen.urls.at[i], picked))
+			up_listen_set_bound(&u->listen, i, picked);
+}
+
+static void release_ports(struct up *u)
+{
+	const int *sockets = (const int *)(const void *)u->held_ports.data;
+	for (size_t i = 0; i < u->held_ports.len / sizeof *sockets; i++)
+		(void)close(sockets[i]);
+	buf_free(&u->held_ports);
 }
 
 static FILE *open_log(const struct up *u, int which, off_t from)
@@ -347,6 +378,7 @@ static void run(struct up *u, struct cli *cli)
 	if (!read_settings(u))
 		return;
 	choose_addresses(u);
+	hold_free_ports(u);
 	/* Where it can, the gateway goes first: a script that has reached the broker may go on with curl. */
 	bool good = u->socket.text[0] ? start(u, GATEWAY) && start(u, BROKER) : start(u, BROKER) && start(u, GATEWAY);
 	if (!good || !path_write(path_of(u->dir, "gateway", ".url"), "%s\n", u->console))
@@ -359,7 +391,7 @@ static void run(struct up *u, struct cli *cli)
 static int up_run(struct cli *cli)
 {
 	struct up u = { .servers = { { .dir = u.dir, .name = "broker" }, { .dir = u.dir, .name = "gateway" } }, .stop = cli_stop_fd(),
-			.args = &cli->args, .held_ports = { -1, -1, -1 } };
+			.args = &cli->args };
 	if (args_given(&cli->args, "server"))
 		return cli_usage(cli,
 			"--server does not apply, because up starts its own broker; use --port, or run hillock gateway for an existing broker");

@@ -22,7 +22,7 @@ bool up_listen_find_local(const struct up_listen *l, const char *scheme, const u
 bool up_listen_takes_port(const struct up_listen *l, unsigned port);
 /* Returns its index. A unix socket that is there already is not added again. */
 uint32_t up_listen_add(struct up_listen *l, const char *url);
-/* Replaces an address by the one that the broker has logged, which has the port that it got. */
+/* Replaces an address by one that names the port that was picked for it. */
 void up_listen_set_bound(struct up_listen *l, uint32_t index, const char *url);
 /* The URL with which this machine connects to an address. */
 struct path up_listen_local_url(const struct up_listen *l, uint32_t index);
