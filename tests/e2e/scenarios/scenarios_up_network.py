@@ -146,6 +146,22 @@ def a_free_port_is_none_that_is_named_elsewhere(scratch: pathlib.Path) -> None:
     stop(up)
 
 
+def a_free_port_is_none_that_a_setting_names_on_any_host(scratch: pathlib.Path) -> None:
+    first, _ = two_machines(scratch)
+    first.run("echo 40000 40011 >/proc/sys/net/ipv4/ip_local_port_range; umask 077; head -c 32 /dev/urandom | base64 >key")
+    node = f'node = "a"\ncluster_key = "{first.home}/key"\n'
+
+    for settings in ('listen = {"tcp://*:40001"}',
+                     node + 'cluster = {"a=tcp://127.0.0.1:40001"}',
+                     node + 'cluster = {"a=tcp://127.0.0.1:4335"}\ncluster_listen = "tcp://127.0.0.1:40001"'):
+        shutil.rmtree(first.directory, ignore_errors=True)
+
+        # Of the three ports that the kernel prefers, the options leave only the one in the settings.
+        up = first.up(settings + "\n", "--port 40003 --http-port 40005 --metrics-port 0 -o json")
+        contains(first.run(f"curl -sS {json.loads(up.output())['metrics']}"), "hillock_")
+        stop(up)
+
+
 def what_it_does_not_use_is_named(scratch: pathlib.Path) -> None:
     first, _ = two_machines(scratch)
     settings = f'data = "{scratch}/elsewhere"\nblob_s3_bucket = "unused"\n'
@@ -162,4 +178,4 @@ def what_it_does_not_use_is_named(scratch: pathlib.Path) -> None:
 
 main([the_manual_leads_to_a_worker_on_a_second_machine, what_it_says_about_access_is_what_another_machine_gets,
       metrics_on_the_network_are_named, every_address_of_listen_works_and_survives_a_crash, a_free_port_is_none_that_is_named_elsewhere,
-      what_it_does_not_use_is_named])
+      a_free_port_is_none_that_a_setting_names_on_any_host, what_it_does_not_use_is_named])

@@ -89,6 +89,20 @@ bool url_covers_loopback(const char *url, unsigned port)
 	       (starts(host, "://0.0.0.0:") || starts(host, "://127.0.0.1:") || starts(host, "://localhost:"));
 }
 
+bool settings_name_port(const char *settings, unsigned port)
+{
+	static const char *const with_addresses[] = { "listen", "cluster", "cluster_listen" };
+	for (size_t i = 0; i < COUNT_OF(with_addresses); i++) {
+		struct path url;
+		for (const char *at = setting_text(settings, with_addresses[i]); setting_next_string(&at, &url);) {
+			const char *colon = strrchr(url.text, ':');
+			if (colon && strtoul(colon + 1, NULL, 10) == port)
+				return true;
+		}
+	}
+	return false;
+}
+
 void settings_add_defaults(struct up_words *broker, const char *settings)
 {
 	if (!setting_is_chosen(settings, "history"))

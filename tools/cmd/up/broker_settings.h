@@ -27,5 +27,7 @@ void settings_add_defaults(struct up_words *broker, const char *settings);
 
 /* Would a listener on 127.0.0.1 with this port conflict with `url`? */
 bool url_covers_loopback(const char *url, unsigned port);
+/* Does an address for clients or for nodes have this port? The host is ignored, because any name can stand for this machine. */
+bool settings_name_port(const char *settings, unsigned port);
 
 static inline bool starts(const char *text, const char *start) { return strncmp(text, start, strlen(start)) == 0; }

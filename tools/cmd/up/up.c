@@ -32,6 +32,7 @@ struct up {
 	const struct args *args;
 	char dir[PATH_MAX], console[UP_URL_BYTES];
 	struct up_words broker; /* its command line, without the addresses */
+	struct buf settings;    /* as the broker prints them */
 	struct up_listen listen;
 	struct path socket; /* its URL; "": the directory's name does not fit into one */
 	struct local servers[SERVERS];
@@ -94,13 +95,12 @@ static void warn_of_client_options(const struct args *args)
 /* Reads hillockd.conf and the variables, as the broker will. False after a message. */
 static bool read_settings(struct up *u)
 {
-	struct buf printed = { 0 };
 	up_words_add(&u->broker, "hillockd");
 	up_words_add(&u->broker, "--config=-%s/hillockd.conf", u->dir);
 	up_words_add(&u->broker, "--data=%s/data", u->dir);
 
-	const bool good = settings_print(&u->broker, true, &printed);
-	const char *settings = (const char *)printed.data;
+	const bool good = settings_print(&u->broker, true, &u->settings);
+	const char *settings = (const char *)u->settings.data;
 	if (good) {
 		settings_add_defaults(&u->broker, settings);
 		up_listen_read(&u->listen, settings);
@@ -109,7 +109,6 @@ static bool read_settings(struct up *u)
 		cli_say("the broker has not started:");
 		(void)fputs(settings ? settings : "", stderr);
 	}
-	buf_free(&printed);
 	return good;
 }
 
@@ -167,8 +166,8 @@ static unsigned hold_unnamed_port(struct up *u)
 			return 0;
 		buf_append(&u->held_ports, &fd, sizeof fd);
 
-		const bool is_named = up_listen_takes_port(&u->listen, port) || url_covers_loopback(u->console, port);
-		if (!is_named)
+		const bool is_in_options = up_listen_takes_port(&u->listen, port) || url_covers_loopback(u->console, port);
+		if (!is_in_options && !settings_name_port((const char *)u->settings.data, port))
 			return port;
 	}
 }
@@ -414,6 +413,7 @@ static int up_run(struct cli *cli)
 		(void)unlink(told.text);
 		locals_stop(u.servers, SERVERS);
 		release_ports(&u);
+		buf_free(&u.settings);
 		up_words_free(&u.broker);
 		up_words_free(&u.listen.urls);
 	} else {
