@@ -1,12 +1,13 @@
-cmake_minimum_required(VERSION 3.25)
+cmake_minimum_required(VERSION 3.25...4.4)
 project(hillock VERSION 0.7.0 LANGUAGES C CXX)
 
 # One file, one target per folder; link order is include order: wire <- storage <- broker, wire <- clientlib <- tools.
 # Another project may add this folder to its own (add_subdirectory, FetchContent): it gets the client library as Hillock::hillock and
 # Hillock::hillock_static. All other targets and options begin with hillock, and what is set here is for these folders only.
-set(CMAKE_C_STANDARD 11)
+set(CMAKE_C_STANDARD 23)
 set(CMAKE_C_EXTENSIONS ON)
-set(CMAKE_CXX_STANDARD 11)
+set(CMAKE_CXX_STANDARD 23)
+set(CMAKE_CXX_SCAN_FOR_MODULES OFF) # there are none, and ccache cannot keep what a scanned file compiles to
 set(CMAKE_POSITION_INDEPENDENT_CODE ON)
 set(CMAKE_EXPORT_COMPILE_COMMANDS ON)
 if(NOT CMAKE_BUILD_TYPE AND PROJECT_IS_TOP_LEVEL)
@@ -56,6 +57,10 @@ add_compile_options(${warnings} "$<$<COMPILE_LANGUAGE:C>:${c_warnings}>")
 add_compile_options(-fstack-protector-strong -fstack-clash-protection -fno-omit-frame-pointer -fno-semantic-interposition)
 if(CMAKE_C_COMPILER_ID STREQUAL "GNU")
   add_compile_options("$<$<COMPILE_LANGUAGE:C>:-ftrivial-auto-var-init=zero>")
+endif()
+if(CMAKE_C_COMPILER_ID STREQUAL "GNU" AND CMAKE_C_COMPILER_VERSION VERSION_GREATER_EQUAL 15)
+  # Messages and records are unions. Without this, an initializer clears only the member that it names, and the rest keeps old bytes.
+  add_compile_options("$<$<COMPILE_LANGUAGE:C>:-fzero-init-padding-bits=unions>")
 endif()
 if(HILLOCK_SANITIZE)
   add_compile_options(-fsanitize=${HILLOCK_SANITIZE} -fno-sanitize-recover=all)

@@ -34,7 +34,7 @@ packages_build="$packages_runtime gcc g++ libc6-dev make cmake ninja-build pkg-c
 packages_test="$packages_build ca-certificates git xz-utils procps util-linux openssl gnutls-bin faketime lld libcmocka-dev
 	npm golang-go golang-github-lib-pq-dev postgresql python3 python3-pydantic python3-django python3-celery python3-attr
 	python3-psycopg python3-psycopg2 python3-sqlalchemy python3-asyncpg python3-jsonschema python3-flatbuffers tzdata"
-packages_ci="$packages_test ccache patch clang-tidy shellcheck flake8 mypy eslint libhiredis-dev librabbitmq-dev libnats-dev"
+packages_ci="$packages_test ccache patch shellcheck flake8 mypy eslint libhiredis-dev librabbitmq-dev libnats-dev"
 packages_package="$packages_build build-essential debhelper dh-python python3"
 packages_full="$packages_ci systemd debootstrap musl-dev libraft-dev iproute2 nftables nginx-light haproxy promtool gunicorn
 	chromium chromium-headless-shell chromium-driver python3-pip python3-venv python3-hypothesis
@@ -73,12 +73,12 @@ libraft_good() {
 	version=$(dpkg-query -W -f '${Version}' libraft-dev 2>/dev/null) && dpkg --compare-versions "$version" ge "$LIBRAFT_MIN"
 }
 
-# clang 14 is the reference; a release without it gets its default clang.
+# clang 22 is the reference; a release without it gets its default clang.
 clang_packages() {
-	if installed clang-14 || apt-cache show clang-14 >/dev/null 2>&1; then
-		echo "clang-14 libclang-rt-14-dev llvm-14 lld-14"
+	if installed clang-22 || apt-cache show clang-22 >/dev/null 2>&1; then
+		echo "clang-22 clang-tidy-22 libclang-rt-22-dev llvm-22 lld-22"
 	else
-		echo "clang libclang-rt-dev llvm"
+		echo "clang clang-tidy libclang-rt-dev llvm"
 	fi
 }
 
@@ -292,7 +292,7 @@ list_needs() {
 	case $1 in
 	test | ci | full)
 		printf '%s\n' "For the tests, by their Debian names:" "  $(printf '%s' "${packages_test#"$packages_build" }" | tr -s '\n\t' '  ')" \
-			"For the linters and sanitizers of .ci/run:" "  $(printf '%s' "${packages_ci#"$packages_test" }" | tr -s '\n\t' '  ') clang"
+			"For the linters and sanitizers of .ci/run:" "  $(printf '%s' "${packages_ci#"$packages_test" }" | tr -s '\n\t' '  ') clang clang-tidy"
 		;;
 	package | release) printf '%s\n' "The Debian packages can only be built on Debian." ;;
 	esac
@@ -324,7 +324,7 @@ case ${1:-build} in ci | full) need_clang=yes ;; esac
 # Word splitting is meant: the sets are lists of package names.
 # shellcheck disable=SC2046,SC2086
 {
-	if [ -n "$need_clang" ] && ! installed clang-14 && ! installed clang && may_install; then
+	if [ -n "$need_clang" ] && ! installed clang-22 && may_install; then
 		say "apt-get update"
 		apt update
 		updated=yes

@@ -25,7 +25,7 @@ set_source_files_properties(msg/msg.c PROPERTIES COMPILE_DEFINITIONS HILLOCK_CLI
 set_target_properties(hillock_wire PROPERTIES C_VISIBILITY_PRESET hidden) # libhillock.so exports its own interface only
 target_include_directories(hillock_wire SYSTEM PRIVATE ${generated})
 # Optimised in every build: unoptimised, the unused parts of the library would ask for the run time after all.
-set(codec_options -std=c++11 -O2 -fno-exceptions -fno-rtti -fno-threadsafe-statics -fvisibility=hidden)
+set(codec_options -O2 -fno-exceptions -fno-rtti -fno-threadsafe-statics -fno-sized-deallocation -fvisibility=hidden)
 if(HILLOCK_MINIMAL)
   list(APPEND codec_options ${optimize_for_size})
 endif()

@@ -57,7 +57,7 @@ def configure_command(name: str, strict: bool) -> str:
         options += ["-DCMAKE_C_COMPILER_LAUNCHER=ccache", "-DCMAKE_CXX_COMPILER_LAUNCHER=ccache"]
 
     uses_clang = BUILDS[name].preset not in ("release", "minimal")
-    if uses_clang and not shutil.which("clang-14"):  # the presets name clang 14, which Debian 13 does not have
+    if uses_clang and not shutil.which("clang-22"):  # the presets name clang 22, which not every Debian has
         options += ["-DCMAKE_C_COMPILER=clang", "-DCMAKE_CXX_COMPILER=clang++"]
     return shlex.join(["cmake", "--preset", BUILDS[name].preset, "-B", f"build/{name}", *options])
 

@@ -19,7 +19,9 @@ import tempfile
 
 import tidy
 
-GCC_ONLY = ("-ftrivial-auto-var-init=zero", "-mstringop-strategy=libcall")
+CLANG_TIDY = "clang-tidy-22" if shutil.which("clang-tidy-22") else "clang-tidy"  # as in tools/setup.sh
+GCC_ONLY = ("-ftrivial-auto-var-init=zero", "-fzero-init-padding-bits=unions", "-mstringop-strategy=libcall")
+C_STANDARD = "-std=gnu23"  # CMake leaves it out, because it is the default of GCC
 CLANG_ONLY = ("--extra-arg=-Wno-enum-enum-conversion", "--extra-arg=-Wno-enum-float-conversion")  # as in CMakeLists.txt
 # glibc's inline wrappers take a quarter of clang-tidy's time. The warnings that they add fail the release build.
 PLAIN_LIBC = ("--extra-arg=-O0", "--extra-arg=-U_FORTIFY_SOURCE")
@@ -67,7 +69,7 @@ def pass_stamp(name: str, commands: list[dict[str, str]]) -> pathlib.Path | None
     inputs = [path for path in objects if path.exists()]
     if not inputs or "--built" not in sys.argv:
         return None
-    inputs += [source, tidy.ROOT / ".clang-tidy", pathlib.Path(__file__).resolve(), pathlib.Path(shutil.which("clang-tidy") or __file__)]
+    inputs += [source, tidy.ROOT / ".clang-tidy", pathlib.Path(__file__).resolve(), pathlib.Path(shutil.which(CLANG_TIDY) or __file__)]
     state = repr((analyzer, [(path, path.stat().st_mtime_ns) for path in inputs]))
     return build / "linted" / hashlib.sha256(state.encode()).hexdigest()
 
@@ -85,9 +87,11 @@ def lint_c() -> None:
     commands = json.loads((build / "compile_commands.json").read_text())
     for command in commands:
         command["command"] = " ".join(word for word in command["command"].split(" ") if word not in GCC_ONLY)
+        if command["file"].endswith(".c"):
+            command["command"] += f" {C_STANDARD}"
     commands += codec_commands(commands)
     built = {pathlib.Path(command["file"]).resolve() for command in commands}
-    usual = ["cc", "-D_GNU_SOURCE", f"-I{tidy.ROOT}", f"-I{tidy.ROOT}/clientlib", "-c"]
+    usual = ["cc", C_STANDARD, "-D_GNU_SOURCE", f"-I{tidy.ROOT}", f"-I{tidy.ROOT}/clientlib", "-c"]
     commands += [{"directory": str(build.resolve()), "file": str(tidy.ROOT / name), "arguments": [*usual, str(tidy.ROOT / name)]}
                  for name in names if tidy.ROOT / name not in built]
 
@@ -96,7 +100,7 @@ def lint_c() -> None:
     with tempfile.TemporaryDirectory() as folder:
         pathlib.Path(folder, "compile_commands.json").write_text(json.dumps(commands))
         options = [] if analyzer else [WITHOUT_SLOW_CHECKS, *PLAIN_LIBC]
-        run("clang-tidy", ["-p", folder, "--quiet", *CLANG_ONLY, *options], names)
+        run(CLANG_TIDY, ["-p", folder, "--quiet", *CLANG_ONLY, *options], names)
     for stamp in [] if findings else filter(None, stamps.values()):
         stamp.parent.mkdir(exist_ok=True)
         stamp.touch()

@@ -1,4 +1,5 @@
-/* tests/unit/test_base.c: the heap, hash table, backoff and JSON escaping of wire/base, each against a simple model. */
+/* tests/unit/test_base.c: the heap, hash table, backoff and JSON escaping of wire/base, each against a simple model,
+ * and what the code expects of its compiler. */
 #include <jansson.h>
 #include <setjmp.h>
 #include <stdarg.h>
@@ -162,6 +163,20 @@ static void escaped_text_is_read_back_by_a_json_parser(void **state)
 	}
 }
 
+struct small_or_large { union { uint8_t small; uint64_t large[3]; }; };
+
+__attribute__((noinline)) static void set_small(struct small_or_large *target) { *target = (struct small_or_large){ .small = 1 }; }
+
+/* C does not promise this, and GCC does it only with an option that CMakeLists.txt sets. */
+static void an_initializer_clears_the_rest_of_a_union(void **state)
+{
+	(void)state;
+	struct small_or_large reused = { .large = { UINT64_MAX, UINT64_MAX, UINT64_MAX } };
+	set_small(&reused);
+	assert_int_equal(reused.large[0], 1);
+	assert_int_equal(reused.large[1] | reused.large[2], 0);
+}
+
 int main(void)
 {
 	const struct CMUnitTest tests[] = {
@@ -169,6 +184,7 @@ int main(void)
 		cmocka_unit_test(a_hash_table_finds_equal_hashes_newest_first),
 		cmocka_unit_test(a_backoff_doubles_up_to_its_limit_without_overflow),
 		cmocka_unit_test(escaped_text_is_read_back_by_a_json_parser),
+		cmocka_unit_test(an_initializer_clears_the_rest_of_a_union),
 	};
 	return cmocka_run_group_tests(tests, NULL, NULL);
 }

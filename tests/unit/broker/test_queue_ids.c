@@ -127,7 +127,7 @@ static void test_a_log_that_gives_the_number_away_shows_nobody_the_result(void *
 	struct world *w = world_new();
 	uint64_t done = finished(w, "a/q", 1), gone = cancelled(w, "a/q", 2), addr;
 	uint32_t id = world_queue(w, "a/q");
-	struct { struct { uint8_t version, origin, op, name_size; uint32_t queue, settings, weight; } fixed; char name[3]; } rec =
+	struct { struct { uint8_t version, origin, op, name_size; uint32_t queue, settings, weight; } fixed; char name[4]; } rec =
 		{ { 2, 1, 1, 3, id, 0, 0 }, "b/q" };
 	drop_queue(w, "a/q");
 	uint8_t *body = log_append(LOG(w), REC_QUEUE, sizeof rec.fixed + 3, &addr);

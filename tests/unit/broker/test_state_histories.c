@@ -426,7 +426,7 @@ static void verb_type(struct run *r)
 
 static void verb_access(struct run *r)
 {
-	static const uint8_t bytes[32] = "thirty-two bytes that are secret";
+	static const uint8_t bytes[] = "thirty-two bytes that are secret";
 	struct history *h = &r->h;
 	struct access_info info = { .name = span_str(ANY(h, people)), .created_ms = now(r), .target = span_str(ANY(h, patterns)),
 				    .vnet = span_str("a*"), .verbs = 1 + (uint32_t)roll(h, 7), .deny = chance(r, 2), .token = 1 + roll(h, 9),
