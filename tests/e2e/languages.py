@@ -30,7 +30,7 @@ def build_peers(scratch: pathlib.Path) -> dict[str, list[object]]:
     for suffix in ".ts", ".go":
         shutil.copy(HERE / f"languages_peer{suffix}", scratch)
     toolchains.make_node_project(scratch)
-    toolchains.run(["node_modules/.bin/tsc", "--strict", "--skipLibCheck", "--module", "nodenext", "languages_peer.ts"], scratch)
+    toolchains.run([*toolchains.TSC, "languages_peer.ts"], scratch)
     toolchains.make_go_project(scratch)
     toolchains.go("build", "-o", "peer", "languages_peer.go", folder=scratch)
     return {"python": [sys.executable, HERE / "languages_peer.py"], "typescript": ["node", scratch / "languages_peer.js"],

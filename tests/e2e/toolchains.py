@@ -31,6 +31,7 @@ NODE, GO = ROOT / "clientlib/node", ROOT / "clientlib/go"
 CACHE = pathlib.Path(os.environ.get("HILLOCK_CACHE")
                      or pathlib.Path(os.environ.get("XDG_CACHE_HOME") or pathlib.Path.home() / ".cache", "hillock")).resolve()
 NODE_MIN, GO_MIN = (18, 19), (1, 21)
+TSC = "node_modules/.bin/tsc", "--strict", "--skipLibCheck", "--module", "nodenext", "--types", "node"  # in a folder of make_node_project
 
 
 def run(arguments: list[object], folder: pathlib.Path, env: dict[str, str] | None = None) -> str:

@@ -1,7 +1,7 @@
 #!/usr/bin/env python3
 """Packs the TypeScript library, installs it outside the checkout, and uses it from ES modules, CommonJS and strict TypeScript.
 
-Usage: test_node_package.py BUILD_DIR. It needs no network, because the package has no dependencies."""
+Usage: test_node_package.py BUILD_DIR. The installation needs no network, because the package has no dependencies."""
 
 import os
 import pathlib
@@ -11,6 +11,7 @@ import sys
 import tempfile
 
 sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[1] / "e2e"))
+from npm_tools import installed  # noqa: E402
 from toolchains import ROOT, node_package, run  # noqa: E402
 
 # Compiled as an ES module and as CommonJS. Each @ts-expect-error fails the compilation if the type has become `any`.
@@ -117,8 +118,11 @@ def check(build: pathlib.Path, scratch: pathlib.Path) -> None:
         path.rename(path.with_name(path.name.replace(".d.ts", ".ts")))
     for name in "@types", "zod":
         (modules / name).symlink_to(package / "node_modules" / name)
-    run([package / "node_modules/.bin/tsc", "--strict", "--exactOptionalPropertyTypes", "--skipLibCheck", "--module", "node16",
-         "--lib", "es2022", "--types", "node", "typed.mts", "typed.cts", "declarations/index.ts", "declarations/testing.ts"], project)
+
+    # Programs for earlier releases were written with TypeScript 5, which must still understand what the newest compiler declares.
+    for tools in installed("typescript", "typescript@5.9.3"), package:
+        run([tools / "node_modules/.bin/tsc", "--strict", "--exactOptionalPropertyTypes", "--skipLibCheck", "--module", "node16",
+             "--lib", "es2022", "--types", "node", "typed.mts", "typed.cts", "declarations/index.ts", "declarations/testing.ts"], project)
     for name in "typed.mjs", "typed.cjs":
         same(run(["node", name], project), "4 []\n", name)
 

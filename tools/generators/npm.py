@@ -18,5 +18,5 @@ def files() -> dict[str, str]:
     # In its own clone, npm installs the development dependencies and runs `prepare`. Then it packs the files.
     package["scripts"] = {"prepare": f"cd {FOLDER} && npm run build"}
     package["devDependencies"] = {name: version for name, version in library["devDependencies"].items()
-                                  if "eslint" not in name and name not in ("pg", "@types/pg")}  # the build needs none of these
+                                  if "eslint" not in name and name not in ("pg", "@types/pg", "typescript")}  # the build needs none of these
     return {"package.json": json.dumps(package, indent=2) + "\n"}

@@ -42,7 +42,7 @@ def bun():
     package = {"x86_64": "@oven/bun-linux-x64-baseline", "aarch64": "@oven/bun-linux-aarch64"}.get(platform.machine())
     if not package:
         raise Skip("Bun has no build for this processor")
-    return npm_tools.installed("bun", f"{package}@1.3.14") / "node_modules" / package / "bin/bun"
+    return npm_tools.installed("bun", f"{package}@1.5.0") / "node_modules" / package / "bin/bun"
 
 
 class Site:
@@ -310,7 +310,7 @@ def node_isolates_contexts_and_warns_of_a_hot_reload(_scratch):
 
 
 def a_restart_by_pm2_costs_no_attempt(scratch):
-    program = npm_tools.installed("pm2", "pm2@7.0.4") / "node_modules/.bin/pm2"
+    program = npm_tools.installed("pm2", "pm2@7.1.5") / "node_modules/.bin/pm2"
     (scratch / "pm2").mkdir()
     (scratch / "pm2/touch").touch()  # without it, pm2 asks the internet for its latest version
 

@@ -11,7 +11,7 @@ import openapi
 from broker import equal, main
 from npm_tools import installed
 
-PACKAGES = ["@redocly/cli@2.83.0", "openapi-typescript@7.13.0", "typescript@5.9.3"]
+PACKAGES = ["@redocly/cli@2.101.1", "openapi-typescript@7.13.0", "typescript@5.9.3"]  # the second needs TypeScript 5
 QUIET = {"REDOCLY_TELEMETRY": "off", "REDOCLY_SUPPRESS_UPDATE_NOTICE": "true", "NO_UPDATE_NOTIFIER": "1"}
 CLIENT = """
 import type { components, operations } from "./api";

@@ -49,7 +49,7 @@ def each_library_submits_only_in_its_transaction(scratch: pathlib.Path) -> None:
 
     (scratch / "wrappers.ts").write_text(wrappers_of_the_guide())
     shutil.copy(toolchains.ROOT / "tests/e2e/outbox_drivers/libraries.test.ts", scratch)
-    toolchains.run(["node_modules/.bin/tsc", "--strict", "--skipLibCheck", "--module", "nodenext", "libraries.test.ts"], scratch)
+    toolchains.run([*toolchains.TSC, "libraries.test.ts"], scratch)
 
     with postgres.Postgres() as database:
         database.install_outbox()

@@ -39,7 +39,7 @@ class Site:
     def __init__(self, scratch, life=600):
         if "built without" in offline("--check-config", "--data", scratch, "--oidc", "corp issuer=https://a audience=b").stderr:
             raise Skip("hillockd was built without libjose")
-        packages = installed("oidc-provider", "oidc-provider@9.16.1")
+        packages = installed("oidc-provider", "oidc-provider@9.17.0")
         self.scratch, self.port, self.ca = scratch, free_port(), scratch / "provider.pem"
         self.url = f"http://127.0.0.1:{self.port}/hillock/"
         subprocess.run(["openssl", "req", "-x509", "-newkey", "ec", "-pkeyopt", "ec_paramgen_curve:P-256", "-nodes", "-subj", "/CN=idp",

@@ -73,7 +73,7 @@ def node_postgres_submits_in_its_transaction(scratch: pathlib.Path) -> None:
     toolchains.make_node_project(scratch)
     (scratch / "node_modules/pg").symlink_to(toolchains.NODE / "node_modules/pg")
     shutil.copy(HERE / "outbox.test.ts", scratch)
-    toolchains.run(["node_modules/.bin/tsc", "--strict", "--skipLibCheck", "--module", "nodenext", "outbox.test.ts"], scratch)
+    toolchains.run([*toolchains.TSC, "outbox.test.ts"], scratch)
     run_tests(scratch, ["node", "--test", "outbox.test.js"], "--test-name-pattern=no broker", TYPES | {"same.text"})
 
 
