@@ -143,7 +143,7 @@ foreach(rule pinned_wordings include_layers kernel_calls text_rules public_heade
 endforeach()
 add_test(NAME tidy_generated COMMAND Python3::Interpreter -B ${PROJECT_SOURCE_DIR}/tools/generate.py --check ${PROJECT_BINARY_DIR})
 set_tests_properties(tidy_generated PROPERTIES LABELS tidy)
-foreach(name verdicts selection memory release_record demo_build)
+foreach(name verdicts selection memory release_record demo_build tool_versions)
   add_test(NAME suite_${name} COMMAND Python3::Interpreter -B ${CMAKE_CURRENT_SOURCE_DIR}/suite/test_${name}.py)
   set_tests_properties(suite_${name} PROPERTIES LABELS tidy)
 endforeach()

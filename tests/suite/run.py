@@ -16,6 +16,7 @@ import time
 
 import planted_bugs
 import selection
+import tool_versions
 import tree
 from builds import EARLIER_RELEASES, RELEASE, build_earlier_releases, build_for, build_whole, configure_release, registered
 from jobs import Job, Outcome, run_jobs
@@ -271,6 +272,8 @@ def main() -> int:
     start = time.monotonic()
     if subprocess.call([ROOT / "tools/setup.sh", chosen.packages()]) != 0:
         return 1
+    if chosen.goes_beyond_the_plain_suite():
+        tool_versions.require()
     announce_npm_packages()
     print("database:", describe_postgres())
 

@@ -42,9 +42,12 @@ class Selection:
     def needs_only_the_plain_suite(self) -> bool:
         return not self.is_quick() and set(self.parts) <= set(PLAIN)
 
+    def goes_beyond_the_plain_suite(self) -> bool:
+        return not set(self.parts) <= set(PLAIN)
+
     def is_strict(self) -> bool:
         """Whether a compiler's warning fails the release build. That build then stays strict."""
-        return self.werror or self.is_release or not set(self.parts) <= set(PLAIN)
+        return self.werror or self.is_release or self.goes_beyond_the_plain_suite()
 
     def packages(self) -> str:
         """The argument for tools/setup.sh. Subjects and single tests also lint the files that have changed."""
