@@ -82,6 +82,8 @@ if(HILLOCK_MINIMAL AND NOT CMAKE_BUILD_TYPE STREQUAL "Debug")
   add_compile_options(${optimize_for_size} -fno-asynchronous-unwind-tables -fno-unwind-tables)
 endif()
 add_link_options(-Wl,-z,relro,-z,now)
+# CMake names the C++ run time wherever the codec is linked, although it is not used. Only some compilers drop it by default.
+add_link_options(-Wl,--as-needed)
 # musl gives a thread 128 KiB of stack unless the program or a library asks for more here; glibc ignores it.
 add_link_options(-Wl,-z,stack-size=8388608)
 add_compile_definitions(_GNU_SOURCE HILLOCK_VERSION="${PROJECT_VERSION}${version_suffix}")
