@@ -211,6 +211,7 @@ static void heard(struct hlk *from, const struct hlk_update *u, void *errands)
 static void ended_below(struct hlk *from, const struct hlk_result *r, void *errands)
 {
 	bool gone = r->gone && r->code == HLK_OK;
+	/* NOLINTNEXTLINE(bugprone-invalid-enum-default-initialization): an update without a kind stands for the end */
 	heard(from, &(struct hlk_update){ .task = r->task, .state = gone ? "unknown" : r->state, .code = gone ? HLK_NOT_FOUND : r->code,
 					  .number = r->app_code, .data = r->data, .size = r->size, .item_kind = r->kind }, errands);
 }

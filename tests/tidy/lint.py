@@ -12,6 +12,7 @@ import json
 import os
 import pathlib
 import re
+import shlex
 import shutil
 import subprocess
 import sys
@@ -81,26 +82,33 @@ def codec_commands(commands: list[dict[str, str]]) -> list[dict[str, str]]:
             for path in tidy.ROOT.glob("wire/msg/codec*.cc")]
 
 
+def header_filters() -> list[str]:
+    """A header is linted with each file that includes it, unless it is exempt or generated."""
+    exempt_headers = "|".join(sorted(re.escape(name) for name in exempt if name.endswith((".h", ".hh", ".def"))))
+    return ["--header-filter=.*", f"--exclude-header-filter=/({exempt_headers}|generated/.*)$"]
+
+
 def lint_c() -> None:
     """A file that the build does not compile, such as the driver of another broker's benchmark, gets the usual flags."""
     names = [name for name in files if name.endswith((".c", ".cc"))]
     commands = json.loads((build / "compile_commands.json").read_text())
     for command in commands:
         command["command"] = " ".join(word for word in command["command"].split(" ") if word not in GCC_ONLY)
-        if command["file"].endswith(".c"):
-            command["command"] += f" {C_STANDARD}"
     commands += codec_commands(commands)
     built = {pathlib.Path(command["file"]).resolve() for command in commands}
-    usual = ["cc", C_STANDARD, "-D_GNU_SOURCE", f"-I{tidy.ROOT}", f"-I{tidy.ROOT}/clientlib", "-c"]
-    commands += [{"directory": str(build.resolve()), "file": str(tidy.ROOT / name), "arguments": [*usual, str(tidy.ROOT / name)]}
+    usual = ["cc", "-D_GNU_SOURCE", f"-I{tidy.ROOT}", f"-I{tidy.ROOT}/clientlib", "-c"]
+    commands += [{"directory": str(build.resolve()), "file": str(tidy.ROOT / name), "command": shlex.join([*usual, str(tidy.ROOT / name)])}
                  for name in names if tidy.ROOT / name not in built]
+    for command in commands:
+        if command["file"].endswith(".c"):
+            command["command"] += f" {C_STANDARD}"
 
     stamps = {name: pass_stamp(name, commands) for name in names}
     names = [name for name, stamp in stamps.items() if not (stamp and stamp.exists())]
     with tempfile.TemporaryDirectory() as folder:
         pathlib.Path(folder, "compile_commands.json").write_text(json.dumps(commands))
         options = [] if analyzer else [WITHOUT_SLOW_CHECKS, *PLAIN_LIBC]
-        run(CLANG_TIDY, ["-p", folder, "--quiet", *CLANG_ONLY, *options], names)
+        run(CLANG_TIDY, ["-p", folder, "--quiet", *header_filters(), *CLANG_ONLY, *options], names)
     for stamp in [] if findings else filter(None, stamps.values()):
         stamp.parent.mkdir(exist_ok=True)
         stamp.touch()

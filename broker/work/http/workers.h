@@ -54,8 +54,10 @@ struct http_workers {
 
 static inline struct http_worker *http_worker_at(struct chain_node *n) { return n ? CONTAINER_OF(n, struct http_worker, node) : NULL; }
 static inline struct http_poller *http_poller_at(struct chain_node *n) { return n ? CONTAINER_OF(n, struct http_poller, node) : NULL; }
+/* NOLINTBEGIN(bugprone-macro-parentheses): the first argument is the name that the loop declares */
 #define EACH_HTTP_WORKER(w, s) for (struct http_worker *w = http_worker_at((s)->work->http.all.first); w; w = http_worker_at(w->node.next))
 #define EACH_HTTP_POLLER(p, w) for (struct http_poller *p = http_poller_at((w)->pollers.first); p; p = http_poller_at(p->node.next))
+/* NOLINTEND(bugprone-macro-parentheses) */
 
 /* The worker for which the session polls, or NULL. */
 static inline struct http_worker *http_worker_of(const struct session *session)

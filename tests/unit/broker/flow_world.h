@@ -82,7 +82,7 @@ static inline void crash(void)
 	w->full = true;
 	tasks_holder_lost(w->t, LOG(w), worker, w->now_ms);
 	w->full = false;
-	w->config.limbo_ms = 5 * SECOND;
+	w->config.limbo_ms = (uint64_t)5 * SECOND;
 	world_restart(w);
 	new_worker();
 	verify();
