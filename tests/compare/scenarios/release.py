@@ -73,6 +73,37 @@ def locked(path: pathlib.Path) -> Iterator[None]:
         yield
 
 
+def configure_with_targets(source: pathlib.Path, build: pathlib.Path, *options: str) -> None:
+    """CMake also describes the targets, for drivers_of."""
+    query = build / ".cmake/api/v1/query/codemodel-v2"
+    query.parent.mkdir(parents=True)
+    query.touch()
+    output_of("cmake", "-S", source, "-B", build, "-G", "Ninja", *options)
+
+
+def drivers_of(build: pathlib.Path) -> list[Driver]:
+    """The C programs among the tests and examples, except for unit tests and for those that contain the broker."""
+    reply = build / ".cmake/api/v1/reply"
+    [model] = reply.glob("codemodel-v2-*.json")
+    [configuration] = json.loads(model.read_text())["configurations"]
+
+    # Only the listed targets are built. The folder also describes imported ones, such as Python, which compiling would overwrite.
+    targets = [json.loads((reply / target["jsonFile"]).read_text()) for target in configuration["targets"]]
+    names = {target["id"]: target["name"] for target in targets}
+
+    found = []
+    for target in targets:
+        sources = [source["path"] for source in target.get("sources", []) if "compileGroupIndex" in source]
+        needs = {names.get(one["id"]) for one in target.get("dependencies", [])}
+        is_program = target["type"] in ("EXECUTABLE", "MODULE_LIBRARY")
+        is_scenario_code = all(re.match(r"tests/(?!unit/)|clientlib/examples/", source) for source in sources)
+        if is_program and is_scenario_code and "hillock_broker" not in needs:
+            uses_library = bool(needs & {"hillock_objects", "hillock_static", "hillock_shared"})
+            found.append(Driver(target["artifacts"][0]["path"], sources, target["type"] == "MODULE_LIBRARY", uses_library,
+                                "hillock_wire" in needs and not uses_library))
+    return found
+
+
 class Release:
     def __init__(self, name: str | None) -> None:
         """`name` is a version or a commit. The default is the latest release."""
@@ -112,11 +143,7 @@ class Release:
         output_of("tar", "-xf", archive, "-C", self.source)
         archive.unlink()
 
-        query = self.build / ".cmake/api/v1/query/codemodel-v2"
-        query.parent.mkdir(parents=True)
-        query.touch()
-        output_of("cmake", "-S", self.source, "-B", self.build, "-G", "Ninja", "-DHILLOCK_TESTS=ON",
-                  f"-DPython3_EXECUTABLE={sys.executable}")
+        configure_with_targets(self.source, self.build, "-DHILLOCK_TESTS=ON", f"-DPython3_EXECUTABLE={sys.executable}")
         listing = output_of("ctest", "--test-dir", self.build, "-C", "Long", "--show-only=json-v1")
         (self.build / "tests.json").write_text(listing[listing.index("{"):])
         stamp.write_text(state)
@@ -151,20 +178,3 @@ class Release:
             left_out = LEFT_OUT["long"] if "long" in parts[:-1] else ""
             yield Program(".".join([whole.name, *parts]), [], timeout=whole.timeout, left_out=left_out,
                           library_test=str(path.relative_to(self.source)))
-
-    def drivers(self) -> list[Driver]:
-        """The C programs among the tests and examples, except for unit tests and for those that contain the broker."""
-        targets = [json.loads(path.read_text()) for path in sorted((self.build / ".cmake/api/v1/reply").glob("target-*.json"))]
-        names = {target["id"]: target["name"] for target in targets}
-
-        found = []
-        for target in targets:
-            sources = [source["path"] for source in target.get("sources", []) if "compileGroupIndex" in source]
-            needs = {names.get(one["id"]) for one in target.get("dependencies", [])}
-            is_program = target["type"] in ("EXECUTABLE", "MODULE_LIBRARY")
-            is_scenario_code = all(re.match(r"tests/(?!unit/)|clientlib/examples/", source) for source in sources)
-            if is_program and is_scenario_code and "hillock_broker" not in needs:
-                uses_library = bool(needs & {"hillock_objects", "hillock_static", "hillock_shared"})
-                found.append(Driver(target["artifacts"][0]["path"], sources, target["type"] == "MODULE_LIBRARY", uses_library,
-                                    "hillock_wire" in needs and not uses_library))
-        return found

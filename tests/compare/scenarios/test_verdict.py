@@ -1,11 +1,12 @@
 """Only a listed case may fail, and no entry hides a crash or outlives its cause. Usage: test_verdict.py"""
 
 import pathlib
+import tempfile
 import unittest
 
 import readers
 from readers import Output
-from release import ROOT, Refusal
+from release import ROOT, Refusal, configure_with_targets, drivers_of
 from verdict import judge, read_differences
 from workspace import mixed_files
 
@@ -145,6 +146,21 @@ class Sides(unittest.TestCase):
         new = {name: pathlib.Path("new", name) for name in [*tests, *product, "tests/e2e/added.py", "clientlib/go/added_test.go"]}
 
         self.assertCountEqual(mixed_files(released, new).values(), [*map(released.get, tests), *map(new.get, product)])
+
+    def test_a_program_of_the_machine_is_never_taken_for_one_to_compile(self):
+        with tempfile.TemporaryDirectory() as name:
+            source, build = pathlib.Path(name), pathlib.Path(name, "build")
+            (source / "tests").mkdir()
+            (source / "tests/driver.c").touch()
+            (source / "CMakeLists.txt").write_text(f"""
+                cmake_minimum_required(VERSION 3.25)
+                project(release LANGUAGES C)
+                add_executable(driver tests/driver.c)
+                add_executable(interpreter IMPORTED)
+                set_target_properties(interpreter PROPERTIES IMPORTED_LOCATION {source}/interpreter)""")
+
+            configure_with_targets(source, build)
+            self.assertEqual([driver.path for driver in drivers_of(build)], ["driver"])
 
 
 if __name__ == "__main__":

@@ -20,7 +20,7 @@ import shutil
 import subprocess
 from collections.abc import Callable, Iterable, Iterator
 
-from release import ROOT, Driver, Refusal, Release, locked, output_of
+from release import ROOT, Driver, Refusal, Release, drivers_of, locked, output_of
 
 # Tests, the pages and examples that they run, and the schemas from which the tests' own client learns the protocol.
 SCENARIO_FILES = ("tests/*", "fuzz/*", "docs/*", "README.md", "wire/schema/*.fbs", "clientlib/examples/*", "clientlib/node/test/*",
@@ -147,17 +147,21 @@ class Workspace:
         for folder in self.release.test_data():
             shutil.copytree(folder, self.build / folder.relative_to(self.release.build))
 
-        drivers = self.release.drivers()
+        drivers = drivers_of(self.release.build)
         with concurrent.futures.ThreadPoolExecutor(len(os.sched_getaffinity(0))) as threads:
             errors = dict(zip((pathlib.PurePath(driver.path).name for driver in drivers), threads.map(self.compile, drivers)))
         (self.build / COMPILER_ERRORS).write_text(json.dumps(errors))
 
     def compile(self, driver: Driver) -> str:
         """Returns the compiler's errors. Warnings do not count, because a later header may add some."""
+        program = (self.build / driver.path).resolve()
+        if not program.is_relative_to(self.build.resolve()):
+            raise Refusal(f"the release's program {driver.path} lies outside its build directory")
+
         library = self.build / "clientlib"
         command = [self.settings["CMAKE_C_COMPILER"], "-std=gnu11", "-O1", "-D_GNU_SOURCE", "-pthread", f"-I{self.tree}",
                    f"-I{library}/include", "-Werror=implicit-function-declaration", "-Werror=incompatible-pointer-types",
-                   "-Werror=int-conversion", "-o", str(self.build / driver.path), *driver.sources]
+                   "-Werror=int-conversion", "-o", str(program), *driver.sources]
         if driver.is_module:
             command += ["-shared", "-fPIC", "-ldl"]
         if driver.uses_library:
