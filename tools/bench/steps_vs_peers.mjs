@@ -67,6 +67,11 @@ const SYSTEMS = {
     ],
     async application([ingress, admin]) {
       process.env.RESTATE_LOGGING = "ERROR";
+      Promise.withResolvers ??= () => { // Node.js 20 lacks it
+        const all = {};
+        all.promise = new Promise((resolve, reject) => Object.assign(all, { resolve, reject }));
+        return all;
+      };
       const { createEndpointHandler, service } = await import("@restatedev/restate-sdk");
       const count = (ctx, steps) => workflow(steps, (name, fn) => ctx.run(name, fn));
       const server = createServer(createEndpointHandler({ services: [service({ name: "bench", handlers: { count } })] }));
