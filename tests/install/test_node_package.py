@@ -11,7 +11,6 @@ import sys
 import tempfile
 
 sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[1] / "e2e"))
-from npm_tools import installed  # noqa: E402
 from toolchains import ROOT, node_package, run  # noqa: E402
 
 # Compiled as an ES module and as CommonJS. Each @ts-expect-error fails the compilation if the type has become `any`.
@@ -90,6 +89,9 @@ def pack(package: pathlib.Path, scratch: pathlib.Path) -> pathlib.Path:
 
 def check(build: pathlib.Path, scratch: pathlib.Path) -> None:
     package, project = node_package(), scratch / "project"
+    typescript_5 = scratch / "typescript_5"
+    run(["npm", "install", "--prefix", typescript_5, "--prefer-offline", "--no-audit", "--no-fund", "typescript@5.9.3"], scratch)
+
     for name in [name for name in os.environ if name.startswith("HILLOCK_")]:
         del os.environ[name]
     os.environ.update(HILLOCKD=str(build / "hillockd"), npm_config_cache=str(scratch / "cache"), npm_config_offline="true",
@@ -120,9 +122,15 @@ def check(build: pathlib.Path, scratch: pathlib.Path) -> None:
         (modules / name).symlink_to(package / "node_modules" / name)
 
     # Programs for earlier releases were written with TypeScript 5, which must still understand what the newest compiler declares.
-    for tools in installed("typescript", "typescript@5.9.3"), package:
+    for tools in typescript_5, package:
         run([tools / "node_modules/.bin/tsc", "--strict", "--exactOptionalPropertyTypes", "--skipLibCheck", "--module", "node16",
              "--lib", "es2022", "--types", "node", "typed.mts", "typed.cts", "declarations/index.ts", "declarations/testing.ts"], project)
+
+    # Since version 6, the compiler loads the types of Node.js only if a setting or a declaration asks for them.
+    for module in "hillock", "hillock/testing":
+        (project / "alone.mts").write_text(f'import "{module}";\n')
+        run([package / "node_modules/.bin/tsc", "--noEmit", "--module", "nodenext", "alone.mts"], project)
+
     for name in "typed.mjs", "typed.cjs":
         same(run(["node", name], project), "4 []\n", name)
 

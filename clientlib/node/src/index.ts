@@ -1,4 +1,5 @@
 // The public API of the package.
+/// <reference types="node" preserve="true" />
 export { BlobRef } from "./blobs.js";
 export { Client } from "./client.js";
 export { blob, bytes, json, text, type Codec } from "./codec.js";

@@ -11,6 +11,8 @@ const RESERVED = /^\$+(bytes|structure)$/;
 const NEEDS_CARE = /\d{16}|\$bytes"|\$structure"|\\u0024|NaN|Infinity/;
 /** While a text is parsed, an object with this key stands for a number that JSON.parse cannot read. */
 const NUMBER = randomUUID();
+/** Node.js has it since version 21. */
+const { isRawJSON } = JSON as { isRawJSON?: (value: unknown) => value is { rawJSON: string } };
 
 /** True if JSON.stringify writes the value correctly. */
 function isPlain(value: unknown, depth: number): boolean {
@@ -41,6 +43,7 @@ function write(value: unknown, sorted: boolean, depth: number): string | undefin
   if (typeof value === "function" || typeof value === "symbol") throw new TypeError(`a ${typeof value} has no JSON form`);
   if (typeof value !== "object" || value === null) return JSON.stringify(value);
   if (depth > DEPTH_MAX) throw new TypeError(`the value contains itself, or is nested more than ${DEPTH_MAX} deep`);
+  if (isRawJSON?.(value)) return value.rawJSON;
   if (types.isAnyArrayBuffer(value)) return write(new Uint8Array(value), sorted, depth);
   if (types.isDataView(value)) return write(new Uint8Array(value.buffer, value.byteOffset, value.byteLength), sorted, depth);
   if (types.isUint8Array(value)) return `{"$bytes":"${Buffer.from(value.buffer, value.byteOffset, value.length).toString("base64")}"}`;

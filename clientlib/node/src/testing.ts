@@ -1,4 +1,5 @@
 // `hillock/testing`: runs a real hillockd on a temporary directory, or handlers with steps without one, for your tests.
+/// <reference types="node" preserve="true" />
 import { type ChildProcess, spawn } from "node:child_process";
 import { mkdtemp, rm } from "node:fs/promises";
 import type { Socket } from "node:net";

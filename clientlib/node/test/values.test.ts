@@ -22,6 +22,13 @@ test("values that plain JSON would damage survive a round trip", () => {
   assert.deepEqual(parse('{"a":1} \t \t'), { a: 1 });
 });
 
+const { rawJSON } = JSON as { rawJSON?: (text: string) => unknown };
+test("a raw value is written as its text", { skip: !rawJSON && "this Node.js has no JSON.rawJSON" }, () => {
+  const value = { price: rawJSON?.("1.10"), similar: { rawJSON: "1" } };
+  assert.equal(stringify(value), '{"price":1.10,"similar":{"rawJSON":"1"}}');
+  assert.equal(stringify(value, true), stringify(value));
+});
+
 test("a payload cannot set a prototype, and a value without a JSON form is refused", () => {
   assert.equal(Object.getPrototypeOf(parse('{"__proto__":{"x":1},"$$bytes":1}')), Object.prototype);
   assert.equal(Object.getPrototypeOf(received(defineTask("a", { args: ["a"] }), '{"$args":[1],"__proto__":{"x":1}}')), Object.prototype);
