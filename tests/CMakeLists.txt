@@ -137,7 +137,7 @@ add_custom_target(thread_tests DEPENDS ${thread_tests})
 # Style as a test: one script for each rule.
 find_package(Python3 REQUIRED COMPONENTS Interpreter)
 foreach(rule pinned_wordings include_layers kernel_calls text_rules public_headers global_state docs_complete quoted_messages plain_words
-    error_codes why_kinds frozen planted_apply python_ranks versions private_names lease_owner)
+    error_codes why_kinds frozen planted_apply python_ranks versions private_names lease_owner oldest_compiler)
   add_test(NAME tidy_${rule} COMMAND Python3::Interpreter ${CMAKE_CURRENT_SOURCE_DIR}/tidy/${rule}.py ${PROJECT_BINARY_DIR})
   set_tests_properties(tidy_${rule} PROPERTIES LABELS tidy)
 endforeach()

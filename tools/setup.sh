@@ -34,7 +34,7 @@ packages_build="$packages_runtime gcc g++ libc6-dev make cmake ninja-build pkg-c
 packages_test="$packages_build ca-certificates git xz-utils procps util-linux openssl gnutls-bin faketime lld libcmocka-dev
 	npm golang-go golang-github-lib-pq-dev postgresql python3 python3-pydantic python3-django python3-celery python3-attr
 	python3-psycopg python3-psycopg2 python3-sqlalchemy python3-asyncpg python3-jsonschema python3-flatbuffers tzdata"
-packages_ci="$packages_test ccache patch shellcheck flake8 mypy eslint libhiredis-dev librabbitmq-dev libnats-dev"
+packages_ci="$packages_test ccache patch gcc-12 shellcheck flake8 mypy eslint libhiredis-dev librabbitmq-dev libnats-dev"
 packages_package="$packages_build build-essential debhelper dh-python python3"
 packages_full="$packages_ci systemd debootstrap musl-dev libraft-dev iproute2 nftables nginx-light haproxy promtool gunicorn
 	chromium chromium-headless-shell chromium-driver python3-pip python3-venv python3-hypothesis
@@ -73,9 +73,9 @@ libraft_good() {
 	version=$(dpkg-query -W -f '${Version}' libraft-dev 2>/dev/null) && dpkg --compare-versions "$version" ge "$LIBRAFT_MIN"
 }
 
-# clang 22 is the reference; a release without it gets its default clang.
+# clang 22 is the reference. A release without it gets its default clang, but that of Debian 12 is too old for C23.
 clang_packages() {
-	if installed clang-22 || apt-cache show clang-22 >/dev/null 2>&1; then
+	if [ "$codename" = bookworm ] || installed clang-22 || apt-cache show clang-22 >/dev/null 2>&1; then
 		echo "clang-22 clang-tidy-22 libclang-rt-22-dev llvm-22 lld-22"
 	else
 		echo "clang clang-tidy libclang-rt-dev llvm"
@@ -281,7 +281,7 @@ list_needs() {
 	if [ "$1" = runtime ]; then
 		printf '\nShared libraries:\n'
 	else
-		printf '%s\n' "" "Tools:" "  gcc and g++ (or clang), binutils, CMake 3.25 or later, Ninja, pkg-config, flatc (FlatBuffers 2 or later)" \
+		printf '%s\n' "" "Tools:" "  gcc and g++ 12 or later (or clang), binutils, CMake 3.25 or later, Ninja, pkg-config, flatc (FlatBuffers 2 or later)" \
 			"Libraries with their headers (packages that end in -dev or -devel):" "  FlatBuffers, xxHash, the Linux kernel's headers"
 	fi
 	printf '%s\n' "  liburing 2.3 or later (static or shared), libConfuse, Jansson, PCRE2" \
@@ -324,7 +324,7 @@ case ${1:-build} in ci | full) need_clang=yes ;; esac
 # Word splitting is meant: the sets are lists of package names.
 # shellcheck disable=SC2046,SC2086
 {
-	if [ -n "$need_clang" ] && ! installed clang-22 && may_install; then
+	if [ -n "$need_clang" ] && ! installed clang-22 && ! installed clang && may_install; then
 		say "apt-get update"
 		apt update
 		updated=yes

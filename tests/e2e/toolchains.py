@@ -194,6 +194,8 @@ def check(build: pathlib.Path, name: str, only: Sequence[str] = ()) -> str:
     elif name == "node_types":
         if '"strict": true' not in run(["node_modules/.bin/tsc", "--showConfig"], node_package()):
             raise AssertionError("tsconfig.json must turn on strict")
+        if version(str(NODE / "node_modules/.bin/tsc"), "--version") < (7,):
+            raise AssertionError("two packages have a tsc, and npm has linked the older one")
         return ""
     elif name == "node_lint":
         return run(["node_modules/.bin/eslint", "--max-warnings", "0", *(only or ["."])], node_package())

@@ -18,7 +18,7 @@ import planted_bugs
 import selection
 import tool_versions
 import tree
-from builds import EARLIER_RELEASES, RELEASE, build_earlier_releases, build_for, build_whole, configure_release, registered
+from builds import EARLIER_RELEASES, RELEASE, SETTINGS, build_earlier_releases, build_for, build_whole, configure_release, registered
 from jobs import Job, Outcome, run_jobs
 from memory import Inputs, Memory
 from parts import EVERYTHING, WAITING
@@ -257,6 +257,9 @@ def main() -> int:
     if chosen.only_list or not (chosen.parts or chosen.subjects or chosen.tests):
         return 0
 
+    if chosen.goes_beyond_the_plain_suite():
+        tool_versions.require(RELEASE / SETTINGS)
+
     for number in signal.SIGINT, signal.SIGTERM, signal.SIGHUP:
         signal.signal(number, lambda *_: sys.exit("stopped; what has passed so far is remembered"))
     os.environ.update(DEFAULTS | os.environ)
@@ -272,8 +275,6 @@ def main() -> int:
     start = time.monotonic()
     if subprocess.call([ROOT / "tools/setup.sh", chosen.packages()]) != 0:
         return 1
-    if chosen.goes_beyond_the_plain_suite():
-        tool_versions.require()
     announce_npm_packages()
     print("database:", describe_postgres())
 

@@ -39,7 +39,7 @@ def project(language):
 
 
 def bun():
-    package = {"x86_64": "@oven/bun-linux-x64-baseline", "aarch64": "@oven/bun-linux-aarch64"}.get(platform.machine())
+    package = {"x86_64": "@oven/bun-linux-x64", "aarch64": "@oven/bun-linux-aarch64"}.get(platform.machine())
     if not package:
         raise Skip("Bun has no build for this processor")
     return npm_tools.installed("bun", f"{package}@1.5.0") / "node_modules" / package / "bin/bun"
