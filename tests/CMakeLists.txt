@@ -338,8 +338,8 @@ set(table Python3::Interpreter ${CMAKE_CURRENT_SOURCE_DIR}/workers/table.py ${ta
 add_test(NAME worker_table COMMAND ${table} --part usual)
 add_test(NAME worker_table_rest COMMAND ${table} --part rest)
 set_tests_properties(worker_table worker_table_rest PROPERTIES LABELS "e2e;threads" TIMEOUT 600 PROCESSORS 2)
-# It starts about thirty workers for each processor at once, and they share one deadline.
-set_tests_properties(worker_table PROPERTIES RUN_SERIAL TRUE)
+# Each starts up to thirty workers for each processor at once, and they share one deadline.
+set_tests_properties(worker_table worker_table_rest PROPERTIES RUN_SERIAL TRUE)
 if(NOT HILLOCK_SANITIZE)
   add_test(NAME worker_table_sample COMMAND ${table} --part sample)
   set_tests_properties(worker_table_sample PROPERTIES LABELS e2e TIMEOUT 600 COST 100)
