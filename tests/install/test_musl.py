@@ -12,7 +12,7 @@ import sys
 import tempfile
 
 SOURCE = pathlib.Path(__file__).resolve().parents[2]
-TRIPLE = subprocess.check_output(["gcc", "-dumpmachine"], text=True).strip()
+TRIPLE = subprocess.check_output(["gcc", "-print-multiarch"], text=True).strip()
 MUSL = pathlib.Path("/usr/include", TRIPLE.replace("-gnu", "-musl"))
 LIBRARIES = """linux asm asm-generic liburing* confuse.h jansson* pcre2.h xxh* wolfssl expat* microhttpd.h wslay nettle curl
     intel-ipsec-mb.h jose postgresql/*.h"""
