@@ -12,8 +12,12 @@ static struct end join(void)
 {
 	const struct sockaddr_in to = { .sin_family = AF_INET, .sin_port = htons((uint16_t)plan.port), .sin_addr = { htonl(INADDR_LOOPBACK) } };
 	int fd = socket(AF_INET, SOCK_STREAM, 0), on = 1;
+	ENSURE(fd >= 0);
 	ENSURE(connect(fd, (const struct sockaddr *)&to, sizeof to) == 0 && setsockopt(fd, IPPROTO_TCP, TCP_NODELAY, &on, sizeof on) == 0);
-	return (struct end){ fdopen(fd, "r"), fdopen(dup(fd), "w") };
+
+	const int for_writing = dup(fd);
+	ENSURE(for_writing >= 0);
+	return (struct end){ fdopen(fd, "r"), fdopen(for_writing, "w") };
 }
 
 /* Behind the word that it must begin with. */

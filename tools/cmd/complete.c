@@ -48,8 +48,10 @@ static void offer_names(const char *current, char *noun, int argc, char **argv)
 	pid_t child = fork();
 	if (child == 0) {
 		int nowhere = open("/dev/null", O_RDWR | O_CLOEXEC);
-		(void)dup2(nowhere, STDIN_FILENO);
-		(void)dup2(nowhere, STDERR_FILENO);
+		if (nowhere >= 0) {
+			(void)dup2(nowhere, STDIN_FILENO);
+			(void)dup2(nowhere, STDERR_FILENO);
+		}
 		(void)dup2(ends[1], STDOUT_FILENO);
 		(void)execv("/proc/self/exe", args);
 		_exit(CLI_REFUSED);

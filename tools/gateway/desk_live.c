@@ -211,6 +211,7 @@ static void on_over(struct request *r, bool sent)
 	struct tab *tab = r->ctx;
 	(void)sent;
 	while (tab->views.first)
+		/* NOLINTNEXTLINE(clang-analyzer-unix.Malloc): what is freed has left its chain */
 		view_end(CONTAINER_OF(tab->views.first, struct view, node));
 	timer_stop(r->g, &tab->heartbeat);
 	if (tab->usual)

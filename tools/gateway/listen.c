@@ -106,6 +106,12 @@ static int listen_at(struct gateway *g, const char *url)
 	if (res != 0)
 		return cli_usage(g->cli, "--listen %.80s: %s", url, gai_strerror(res));
 	int fd = socket(found->ai_family, SOCK_STREAM | SOCK_NONBLOCK | SOCK_CLOEXEC, 0);
+	if (fd < 0) {
+		say_at(SAY_ERROR, "cannot listen on %s: %m", url);
+		freeaddrinfo(found);
+		return CLI_UNAVAILABLE;
+	}
+
 	struct listener *l = &g->listeners->at[g->listeners->count++];
 	*l = (struct listener){ .watch = { .ready = on_knock, .fd = fd }, .rest.due = on_rested, .https = https };
 	(void)setsockopt(fd, SOL_SOCKET, SO_REUSEADDR, &one, sizeof one);

@@ -132,6 +132,7 @@ static void probe_answer(const struct health_server *server, const struct prober
 
 static void probe_read(const struct health_server *server, struct prober *probe)
 {
+	/* NOLINTNEXTLINE(clang-analyzer-unix.BlockInCriticalSection): the socket does not block */
 	const ssize_t got = recv(probe->fd, probe->request + probe->len, REQUEST_BYTES - probe->len, 0);
 	if (got < 0 && errno == EAGAIN)
 		return;
