@@ -155,9 +155,9 @@ def the_wheel_and_the_sdist_run_a_task(scratch: pathlib.Path) -> None:
         contains(output, f"42 {site}/hillock/__init__.py\n")
 
 
-def install_with_npm_and_run_a_task(source: object, project: pathlib.Path) -> None:
+def install_with_npm_and_run_a_task(source: object, project: pathlib.Path, *options: str) -> None:
     (project / "package.json").write_text("{}\n")
-    run(["npm", "install", "--no-audit", "--no-fund", source], project)
+    run(["npm", "install", "--no-audit", "--no-fund", *options, source], project)
     equal([path.name for path in project.glob("node_modules/[!.]*")], ["hillock"], "the installed packages")
     equal(run(["node", "-p", "require('hillock/package.json').version"], project), f"{VERSION}\n", "the installed version")
     equal(run(["node", "-p", "typeof require('hillock/testing').startBroker"], project), "function\n", "hillock/testing in CommonJS")
@@ -175,7 +175,7 @@ def the_npm_package_runs_a_task(scratch: pathlib.Path) -> None:
 
 def npm_installs_from_a_git_url(scratch: pathlib.Path) -> None:
     """scenarios_wheel.py does the same with pip."""
-    install_with_npm_and_run_a_task(f"git+{clone().as_uri()}", scratch)
+    install_with_npm_and_run_a_task(f"git+{clone().as_uri()}", scratch, "--allow-git=all")
 
 
 def the_chart_has_the_files_that_the_kubernetes_tests_install(_: pathlib.Path) -> None:
