@@ -162,6 +162,17 @@ def a_free_port_is_none_that_a_setting_names_on_any_host(scratch: pathlib.Path) 
         stop(up)
 
 
+def a_default_port_gives_way_to_another_option(scratch: pathlib.Path) -> None:
+    first, _ = two_machines(scratch)
+
+    for option, server, port in (("http-port", "console", 4333), ("http-port", "console", 4337), ("metrics-port", "metrics", 4333),
+                                 ("metrics-port", "metrics", 4336), ("port", "broker", 4336)):
+        up = first.up("", f"--{option} {port} -o json")
+        addresses = json.loads(up.output().splitlines()[-1])
+        equal([name for name in ("broker", "console", "metrics") if f":{port}/" in addresses[name] + "/"], [server], f"--{option} {port}")
+        stop(up)
+
+
 def what_it_does_not_use_is_named(scratch: pathlib.Path) -> None:
     first, _ = two_machines(scratch)
     settings = f'data = "{scratch}/elsewhere"\nblob_s3_bucket = "unused"\n'
@@ -178,4 +189,4 @@ def what_it_does_not_use_is_named(scratch: pathlib.Path) -> None:
 
 main([the_manual_leads_to_a_worker_on_a_second_machine, what_it_says_about_access_is_what_another_machine_gets,
       metrics_on_the_network_are_named, every_address_of_listen_works_and_survives_a_crash, a_free_port_is_none_that_is_named_elsewhere,
-      a_free_port_is_none_that_a_setting_names_on_any_host, what_it_does_not_use_is_named])
+      a_free_port_is_none_that_a_setting_names_on_any_host, a_default_port_gives_way_to_another_option, what_it_does_not_use_is_named])

@@ -112,6 +112,14 @@ static bool read_settings(struct up *u)
 	return good;
 }
 
+static bool an_option_asks_for(const struct args *args, unsigned port)
+{
+	for (int which = BROKER; which <= METRICS; which++)
+		if (args_given(args, options[which].name) && (unsigned)args_number(args, options[which].name) == port)
+			return true;
+	return false;
+}
+
 /* The port of an option. A default that is taken gives way to a free port. *wait_ms is how long it may still wait for that one. */
 static unsigned choose_port(const struct up *u, int which, int *wait_ms)
 {
@@ -120,7 +128,7 @@ static unsigned choose_port(const struct up *u, int which, int *wait_ms)
 	if (args_given(u->args, name))
 		return port;
 
-	const bool is_ours = up_listen_takes_port(&u->listen, port);
+	const bool is_ours = up_listen_takes_port(&u->listen, port) || an_option_asks_for(u->args, port);
 	while (!is_ours && !port_is_free(port) && (*wait_ms -= LOOK_MS) >= 0)
 		(void)goes_on(u->stop, LOOK_MS);
 	if (!is_ours && port_is_free(port))
