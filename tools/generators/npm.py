@@ -17,7 +17,7 @@ def files() -> dict[str, str]:
 
     # In its own clone, npm installs the development dependencies and runs `prepare`. Then it packs the files.
     package["scripts"] = {"prepare": f"cd {FOLDER} && npm run build"}
-    not_for_the_build = "pg", "@types/pg", "typescript"  # the compiler is in @typescript/native
+    not_for_the_build = "pg", "@types/pg"
     package["devDependencies"] = {name: version for name, version in library["devDependencies"].items()
                                   if "eslint" not in name and name not in not_for_the_build}
     return {"package.json": json.dumps(package, indent=2) + "\n"}

@@ -12,6 +12,7 @@ import subprocess
 import sys
 import tarfile
 import tempfile
+import unittest.mock
 
 from broker import Broker, Skip, contains, equal, main
 from toolchains import ROOT, run
@@ -38,6 +39,15 @@ def produce():
 
 threading.Thread(target=produce).start()
 app.run()
+"""
+
+# Node.js loads this before each program.
+STOP_TYPESCRIPT_7 = """
+const fs = require("node:fs"), program = process.argv[1];
+if (fs.existsSync(program ?? "") && fs.realpathSync(program).includes("/@typescript/native/")) {
+  fs.writeFileSync(`${__dirname}/stopped`, "");
+  process.exit(1);
+}
 """
 
 # Runs in the fresh root. Its standard input is a tar file with the packages and the programs.
@@ -178,6 +188,15 @@ def npm_installs_from_a_git_url(scratch: pathlib.Path) -> None:
     install_with_npm_and_run_a_task(f"git+{clone().as_uri()}", scratch, "--allow-git=all")
 
 
+def npm_installs_from_a_git_url_where_typescript_7_does_not_start(scratch: pathlib.Path) -> None:
+    """Node.js 20.9 is such a place."""
+    hook = scratch / "hook.cjs"
+    hook.write_text(STOP_TYPESCRIPT_7)
+    with unittest.mock.patch.dict(os.environ, NODE_OPTIONS=f"--require={hook}"):
+        npm_installs_from_a_git_url(scratch)
+    equal((scratch / "stopped").exists(), True, "whether the hook has stopped TypeScript 7")
+
+
 def the_chart_has_the_files_that_the_kubernetes_tests_install(_: pathlib.Path) -> None:
     with tarfile.open(released(f"hillock-chart-{VERSION}.tgz")) as archive:
         packed = {member.name: archive.extractfile(member).read() for member in archive if member.isfile()}
@@ -196,7 +215,8 @@ def helm_accepts_the_chart_and_it_names_the_image_of_this_version(scratch: pathl
 
 
 with KEPT:
-    main([mistakes_are_refused_before_anything_is_built, npm_installs_from_a_git_url, the_checksums_cover_every_file,
+    main([mistakes_are_refused_before_anything_is_built, npm_installs_from_a_git_url,
+          npm_installs_from_a_git_url_where_typescript_7_does_not_start, the_checksums_cover_every_file,
           the_source_archive_has_exactly_the_committed_files, the_wheel_and_the_sdist_run_a_task, the_npm_package_runs_a_task,
           the_chart_has_the_files_that_the_kubernetes_tests_install,
           helm_accepts_the_chart_and_it_names_the_image_of_this_version, only_the_relays_package_depends_on_libpq,
