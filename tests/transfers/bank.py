@@ -31,6 +31,7 @@ class Account:
     """What the bank knows of one order."""
     mishaps: Mishaps
     held: str = ""  # requests of this operation wait until `released` is set
+    puts_off_refunds: bool = False  # each one is BUSY
     moved: dict[str, str] = dataclasses.field(default_factory=dict)  # the operation of each key that has moved money
     voided: set[str] = dataclasses.field(default_factory=set)
     requests: collections.Counter[str] = dataclasses.field(default_factory=collections.Counter)
@@ -73,6 +74,8 @@ class Bank(socketserver.ThreadingTCPServer):
         account = self.accounts[order]
         with self.lock:
             mishap = account.mishaps[operation].pop(0) if account.mishaps.get(operation) else ""
+            if operation == "refund" and account.puts_off_refunds:
+                mishap = BUSY
             account.note(f"{operation} {' '.join(key.partition('-')[2] for key in keys)} {mishap} {caller}")
             account.callers.append(caller)
             account.requests[operation] += 1

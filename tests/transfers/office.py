@@ -161,5 +161,23 @@ class Office:
 
         while self.held_until_deploy:
             self.held_until_deploy.pop().released.set()
-        self.fleet.deploy(release, how)
+
+        # The two releases do not overlap. Outside of strict mode, a faulty one may refund what a good one has just credited.
+        self.fleet.send(how)
+        self.fleet.wait_for_exit()
+        for order in self.orders:
+            order.account.puts_off_refunds = release == "faulty" and self.bug_would_narrow_the_refund(order)
+
+        self.fleet.start_release(release)
         self.note(f"deploy of {release} by {how.name}")
+
+    def bug_would_narrow_the_refund(self, order: Order) -> bool:
+        """A refund that has started continues even in strict mode, and the faulty release would leave the credit's key out of it.
+
+        The manual warns of that, so the bank keeps these refunds for the next release. One that has not started is still tested."""
+        if order.function != "transfer" or order.arguments["by_child"] or not order.account.requests["credit"]:
+            return False
+
+        entries = self.journal(order)
+        meets_the_bug = any(entry.kind == "Message" and entry.value == b'"express"' for entry in entries)
+        return meets_the_bug and any(entry.name == "refund" for entry in entries)

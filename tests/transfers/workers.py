@@ -97,10 +97,6 @@ class Fleet:
         for worker in self.workers.values():
             worker.end()
 
-    def deploy(self, release: str, how: signal.Signals) -> None:
-        """The two releases do not overlap. Outside of strict mode, a faulty one may refund what a good one has just credited."""
-        self.send(how)
-        self.wait_for_exit()
-
+    def start_release(self, release: str) -> None:
         self.release = release
         self.workers = {language: self.start(language) for language in self.commands}
