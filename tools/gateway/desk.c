@@ -300,6 +300,7 @@ static void pool_close(struct gateway *g, struct desks *x)
 		step(g, &x->step);
 	timer_stop(g, &x->step);
 	while (x->seats.first)
+		/* NOLINTNEXTLINE(clang-analyzer-unix.Malloc): what is freed has left its chain */
 		seat_end(g, &CONTAINER_OF(x->seats.first, struct seat, among_all)->rest);
 	(void)close(x->to[1]);
 	while (x->started > 0)
