@@ -64,6 +64,7 @@ class Job:
     at_most_once = 0  # 0, 1 or ONCE_BY_WORKER
     has_one_attempt = False  # it is the last attempt, and would be even if no other had failed
     execution_ms = 0
+    close_ms = 0  # its total timeout. The worker cannot know how much of that is left
     code_version = 0  # of the function that runs it
 
     # What its handler has done so far.
@@ -116,6 +117,13 @@ class Job:
 
     def extend(self, limit_ms: int) -> None:
         raise NotImplementedError
+
+    def move_timeout(self, limit_ms: int) -> None:
+        """As `extend`, for the process that runs the handler."""
+        limit_ms = min(limit_ms, 0xFFFFFFFF)
+        self.extend(limit_ms)
+        if self.execution_ms and limit_ms:
+            self.times_out_at = time.monotonic() + limit_ms / 1000
 
     def save(self, sink: File) -> None:
         raise NotImplementedError
@@ -231,10 +239,7 @@ class Context:
 
     def extend(self, seconds: Seconds) -> None:
         """Moves the task's attempt timeout to `seconds` from now, and also its lease in a queue with `--renew task`."""
-        job, limit_ms = self._job, min(ms(seconds), 0xFFFFFFFF)
-        job.extend(limit_ms)
-        if job.execution_ms and limit_ms:
-            job.times_out_at = time.monotonic() + limit_ms / 1000
+        self._job.move_timeout(ms(seconds))
 
     def save(self, sink: File) -> None:
         """Writes the payload piece by piece, so that it need not fit in memory.

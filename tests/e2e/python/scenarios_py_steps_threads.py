@@ -8,6 +8,7 @@ import contextlib
 import contextvars
 import gc
 import importlib.util
+import itertools
 import multiprocessing
 import queue
 import threading
@@ -262,6 +263,78 @@ def the_wait_for_an_idle_thread_stays_within_the_time_limit(app, _):
     try:
         with app:
             equal((payout.submit().result(WAIT_S), paid), ("stopped", []), "the result and the payments")
+    finally:
+        ended.set()
+
+
+def refund_beside_an_idle_thread(ctx, cancel, refund):
+    ended = threading.Event()
+    threading.Thread(target=ended.wait).start()
+    try:
+        in_pool(lambda: ctx.step.run("cancel", cancel))
+        return ctx.step.run("ship", lambda: "shipped")
+    except hillock.Cancelled:
+        return ctx.step.run("refund", refund)
+    finally:
+        ended.set()
+
+
+@on_broker
+def the_wait_for_an_idle_thread_leaves_a_refund_its_time(app, broker):
+    """The refund fits into each limit, but not together with the wait."""
+    def refund():
+        time.sleep(8)
+        return "refunded"
+
+    @app.register(concurrency=2)
+    def order(ctx: Context):
+        return refund_beside_an_idle_thread(ctx, order.task(ctx.task).cancel, refund)
+
+    @app.register(attempt_timeout=12)
+    def limited(ctx: Context):
+        return refund_beside_an_idle_thread(ctx, limited.task(ctx.task).cancel, refund)
+
+    with app:
+        only_the_worker_knows_the_limit = hillock.find("s", "limited", url=broker.url)
+        tasks = {"attempt timeout": order.options(attempt_timeout=12, max_attempts=1).submit(),
+                 "total timeout": order.options(total_timeout=14).submit(),
+                 "the worker's limit": only_the_worker_knows_the_limit.options(max_attempts=1).submit()}
+        for task in tasks.values():
+            with contextlib.suppress(hillock.Error):
+                task.result(WAIT_S)
+        equal({limit: task.state for limit, task in tasks.items()}, dict.fromkeys(tasks, "done"), "the states")
+
+
+@on_broker
+def a_refund_that_hangs_after_the_wait_for_an_idle_thread_times_out(app, _):
+    ended = threading.Event()
+
+    @app.register(attempt_timeout=3, max_attempts=1)
+    def order(ctx: Context):
+        return refund_beside_an_idle_thread(ctx, order.task(ctx.task).cancel, ended.wait)
+    try:
+        with app, raises("TIMEOUT", "the attempt exceeded"):
+            order.submit().result(WAIT_S)
+    finally:
+        ended.set()
+
+
+@on_broker
+def steps_that_keep_interrupting_the_wait_for_a_thread_do_not_lift_the_time_limit(app, _):
+    ended = threading.Event()
+
+    @app.register(attempt_timeout=6, max_attempts=1)
+    def order(ctx: Context):
+        def keep_lock():
+            for turn in itertools.count():
+                if ended.wait(SLOW):
+                    return
+                ctx.step.uncancellable().run(f"lock-{turn}", int)
+        threading.Thread(target=keep_lock).start()
+        return refund_beside_an_idle_thread(ctx, order.task(ctx.task).cancel, ended.wait)
+    try:
+        with app, mock.patch("hillock._steps._waiting.EXTRA_TIME_MAX", SLOW), raises("TIMEOUT", "the attempt exceeded"):
+            order.submit().result(WAIT_S)
     finally:
         ended.set()
 
@@ -551,6 +624,8 @@ main([a_thread_gets_the_cancellation_at_its_first_step, a_coroutine_gets_the_can
       a_coroutine_that_waits_for_a_signal_in_a_library_gets_the_cancellation, a_coroutine_that_waits_in_anyio_gets_the_cancellation,
       the_wait_for_a_helper_leaves_a_busy_branch_its_time, idle_helpers_do_not_delay_the_cancellation_of_a_sequential_handler,
       the_wait_for_an_idle_thread_stays_within_the_time_limit, the_wait_for_an_idle_thread_ends_before_the_timeout_of_a_join,
+      the_wait_for_an_idle_thread_leaves_a_refund_its_time, a_refund_that_hangs_after_the_wait_for_an_idle_thread_times_out,
+      steps_that_keep_interrupting_the_wait_for_a_thread_do_not_lift_the_time_limit,
       threads_that_cannot_pay_do_not_delay_a_cancellation, a_thread_that_waits_for_the_cancelled_ones_can_still_compensate,
       a_result_is_kept_while_a_branch_listens, a_result_is_kept_after_a_signal_that_is_slower_than_any_patience,
       a_handler_that_joins_its_listeners_is_not_replayed, a_handler_that_ends_only_because_of_the_suspension_is_replayed_twice,

@@ -115,6 +115,13 @@ def the_first_task_that_gets_its_steps_from_current_task_is_cancelled_without_a_
 
 
 @pooled.with_broker()
+def a_task_that_is_older_than_the_wrappers_has_its_whole_time_limit_for_an_undo(_):
+    with worker(in_processes=True), raises("CANCELLED"):
+        remote.copies.options(attempt_timeout=12, max_attempts=1).submit(8).result(WAIT_S)
+    assert os.path.exists("undone")
+
+
+@pooled.with_broker()
 def a_task_that_is_older_than_the_wrappers_suspends_and_ends(_):
     for in_processes in (False, True):
         with worker(in_processes):
@@ -178,6 +185,7 @@ def asyncio_ps_shows_the_coroutines_of_a_worker_without_steps(_):
 main([only_a_program_that_can_get_a_context_has_asyncio_wrapped, a_task_that_is_older_than_the_wrappers_suspends_and_ends,
       a_task_that_is_older_than_the_wrappers_pays_nobody_after_a_cancellation,
       a_sequential_task_that_is_older_than_the_wrappers_is_cancelled_without_a_wait,
+      a_task_that_is_older_than_the_wrappers_has_its_whole_time_limit_for_an_undo,
       a_child_that_is_replaced_after_each_task_needs_no_replay, a_worker_that_runs_one_task_wraps_asyncio_for_a_replay,
       asyncio_ps_shows_the_coroutines_of_a_worker_without_steps, each_way_to_name_current_task_has_asyncio_wrapped,
       the_first_task_that_gets_its_steps_from_current_task_is_cancelled_without_a_wait,

@@ -98,7 +98,7 @@ async def sequential():
 
 
 @app.register
-async def copies():
+async def copies(undo_seconds=0):
     """Cancels itself in the first of two branches, and takes a step to undo its work."""
     async def copy(part):
         await take("run", f"cancel-{part}", copies.task(context().task).acancel)
@@ -107,6 +107,7 @@ async def copies():
     try:
         await asyncio.wait_for(asyncio.gather(copy("a"), copy("b")), 3600)
     except hillock.Cancelled:
+        await asyncio.sleep(undo_seconds)
         await take("run", "undo", pathlib.Path("undone").touch)
         raise
 

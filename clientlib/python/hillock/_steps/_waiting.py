@@ -38,6 +38,8 @@ PATIENCE, PATIENCE_MAX = 0.25, 8.0  # the same if a branch may be on its way to 
 BUSY_BEFORE_STOP = 300.0  # seconds for which a busy branch can still reach a step whose absence would stop the task
 WARN_AFTER = 30.0  # seconds for which a busy branch has kept the task in the worker
 MARGIN = 2 * POLL  # seconds of the attempt's time limit that a wait on suspicion leaves unused
+EXTRA_TIME_MAX = 30.0  # seconds that such waits add to that limit in one delivery, so that it still ends a handler that hangs
+TOTAL_TIMEOUT_SHARE = 0.05  # the most that the wary wait takes of a task's total timeout
 DAY = 86400.0
 
 
@@ -77,6 +79,8 @@ class Waiting:
         self.passed_markers: set[str] = set()  # those that old code has passed
         self.is_dry_run = False  # a test replays a saved journal, so nothing may run or be stored
         self.patience = self.within_time_limit(PATIENCE_MAX)  # seconds for which other branches can still delay held errors
+        self.extra_time = 0.0  # seconds by which waits on suspicion have moved the attempt's time limit
+        self.extra_time_given_at = -math.inf  # in loop time
         self.warned = False
         self.has_overlap = False  # two steps have been active at once
         self.may_wait_long: bool | None = None  # before a hand-back; None until a step waits for a marker
@@ -377,8 +381,13 @@ class Waiting:
     def release_if_idle(self, quiet: float, finding: Finding) -> None:
         """The patience is for the whole delivery, so that a branch that is always busy does not delay each of many errors.
 
-        The wary wait comes only once, and uses none of that patience. It leaves half of the attempt's remaining time for compensation."""
-        if finding.may_hide_work and self.must_be_wary() and quiet < PATIENCE_MAX and self.has_time_for(quiet):
+        The wary wait comes only once, and uses none of that patience."""
+        is_wary = finding.may_hide_work and self.must_be_wary()
+        lacks_notes = finding.state == UNTRACKED and self.job.predates_tracking
+        if is_wary or lacks_notes:
+            self.give_time_back(quiet)
+
+        if is_wary and quiet < self.wary_patience() and self.has_time_for(quiet):
             return
 
         if finding.state != IDLE:
@@ -388,6 +397,23 @@ class Waiting:
             self.patience -= 0 if self.cancellation.holds_results() else needed
         self.cancellation.release(finding.queued)
         self.wake_all()
+
+    def wary_patience(self) -> float:
+        """Nothing can move the total timeout, so the wait must be short beside it."""
+        share_of_total = TOTAL_TIMEOUT_SHARE * self.job.close_ms / 1000 or math.inf
+        return min(self.within_time_limit(PATIENCE_MAX), share_of_total)
+
+    def give_time_back(self, quiet: float) -> None:
+        """Moves the attempt's time limit by the time of a wait on suspicion. Otherwise a compensation that fits into the limit could time
+        out, and be repeated, in every attempt."""
+        now = self.loop.time()
+        waited = min(quiet, now - self.extra_time_given_at, EXTRA_TIME_MAX - self.extra_time)
+        time_left = self.job.times_out_at - time.monotonic()
+
+        if waited > 0 and 0 < time_left < math.inf:
+            self.job.move_timeout(math.ceil((time_left + waited) * 1000))
+            self.extra_time += waited
+            self.extra_time_given_at = now
 
     def suspend_if_idle(self, quiet: float, finding: Finding) -> None:
         """If the handler may have more to do, the task is delivered again after a pause that doubles, and then gets more time."""
