@@ -10,11 +10,11 @@ import inspect
 import logging
 import math
 import threading
-import time
 from collections.abc import Callable, Sequence
 from typing import TYPE_CHECKING, Any, cast
 
 from ._blobs import Blob, File
+from ._loops._clock import monotonic
 from ._net._link import ms
 from ._tracking import is_tracking, track_if_replay
 from ._units import Seconds
@@ -69,7 +69,7 @@ class Job:
 
     # What its handler has done so far.
     running: asyncio.Task[Any] | None = None  # to cancel. A thread cannot be cancelled, so then there is none
-    times_out_at = math.inf  # as `time.monotonic`. The broker's clock for it has begun a little earlier
+    times_out_at = math.inf  # as `monotonic`. The broker's clock for it has begun a little earlier
     is_overdue = False  # it was stopped by its time limit
     handler_ended = False  # stays false while a cancelled handler cleans up, although the worker has reported the task
     yielded = 0
@@ -121,9 +121,9 @@ class Job:
     def move_timeout(self, limit_ms: int) -> None:
         """As `extend`, for the process that runs the handler."""
         limit_ms = min(limit_ms, 0xFFFFFFFF)
-        self.extend(limit_ms)
         if self.execution_ms and limit_ms:
-            self.times_out_at = time.monotonic() + limit_ms / 1000
+            self.times_out_at = monotonic() + limit_ms / 1000
+        self.extend(limit_ms)
 
     def save(self, sink: File) -> None:
         raise NotImplementedError
@@ -264,7 +264,7 @@ def enter(job: Job) -> Context:
     separate_libraries()
     job.thread = threading.current_thread()
     if job.execution_ms:
-        job.times_out_at = time.monotonic() + job.execution_ms / 1000
+        job.times_out_at = monotonic() + job.execution_ms / 1000
     if not is_tracking():
         job.predates_tracking = not track_if_replay(job)
 

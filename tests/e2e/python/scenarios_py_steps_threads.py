@@ -306,17 +306,38 @@ def the_wait_for_an_idle_thread_leaves_a_refund_its_time(app, broker):
 
 
 @on_broker
-def a_refund_that_hangs_after_the_wait_for_an_idle_thread_times_out(app, _):
-    ended = threading.Event()
+def a_refund_that_hangs_after_the_wait_for_an_idle_thread_ends_at_its_limit_or_its_lease(app, broker):
+    began, ended = [], threading.Event()
 
-    @app.register(attempt_timeout=3, max_attempts=1)
+    @app.register(concurrency=2, max_attempts=1)
     def order(ctx: Context):
-        return refund_beside_an_idle_thread(ctx, order.task(ctx.task).cancel, ended.wait)
+        return refund_beside_an_idle_thread(ctx, order.task(ctx.task).cancel, lambda: (began.append(ctx.task), ended.wait()))
+
+    broker.run("queue", "create", order.service, "--renew", "task", "--lease", "10s")
     try:
-        with app, raises("TIMEOUT", "the attempt exceeded"):
-            order.submit().result(WAIT_S)
+        with app, mock.patch("hillock._steps._waiting.PATIENCE_MAX", SLOW):
+            limited, leased = order.options(attempt_timeout=6).submit(), order.options(attempt_timeout=DAY).submit()
+            with raises("TIMEOUT", "the attempt exceeded"):
+                limited.result(WAIT_S)
+            wait_until(lambda: leased.state == "dead", "the end of the lease")
+            equal(set(began), {limited.id, leased.id}, "the tasks whose refund has begun")
     finally:
         ended.set()
+
+
+@on_broker
+def a_short_time_limit_that_the_handler_has_extended_does_not_shorten_the_wait_for_a_thread(app, _):
+    paid = []
+
+    @app.register(attempt_timeout=4, max_attempts=1)
+    def payout(ctx: Context):
+        ctx.extend(DAY)
+        ctx.step.run("cancel", payout.task(ctx.task).cancel)
+        quick, slow = payments(ctx, paid, "paid")
+        in_pool(quick, after(lambda: time.sleep(4), slow))
+    with app:
+        payout.submit().result(WAIT_S)
+    equal(paid, [], "the payments")
 
 
 @on_broker
@@ -624,7 +645,9 @@ main([a_thread_gets_the_cancellation_at_its_first_step, a_coroutine_gets_the_can
       a_coroutine_that_waits_for_a_signal_in_a_library_gets_the_cancellation, a_coroutine_that_waits_in_anyio_gets_the_cancellation,
       the_wait_for_a_helper_leaves_a_busy_branch_its_time, idle_helpers_do_not_delay_the_cancellation_of_a_sequential_handler,
       the_wait_for_an_idle_thread_stays_within_the_time_limit, the_wait_for_an_idle_thread_ends_before_the_timeout_of_a_join,
-      the_wait_for_an_idle_thread_leaves_a_refund_its_time, a_refund_that_hangs_after_the_wait_for_an_idle_thread_times_out,
+      the_wait_for_an_idle_thread_leaves_a_refund_its_time,
+      a_refund_that_hangs_after_the_wait_for_an_idle_thread_ends_at_its_limit_or_its_lease,
+      a_short_time_limit_that_the_handler_has_extended_does_not_shorten_the_wait_for_a_thread,
       steps_that_keep_interrupting_the_wait_for_a_thread_do_not_lift_the_time_limit,
       threads_that_cannot_pay_do_not_delay_a_cancellation, a_thread_that_waits_for_the_cancelled_ones_can_still_compensate,
       a_result_is_kept_while_a_branch_listens, a_result_is_kept_after_a_signal_that_is_slower_than_any_patience,

@@ -13,12 +13,12 @@ import contextlib
 import dataclasses
 import math
 import threading
-import time
 from collections.abc import Iterator, Sized
 from typing import NamedTuple
 
 from .._job import ONCE_BY_WORKER
 from .._loop import hop, resolve, tell
+from .._loops._clock import monotonic
 from .._net._link import log
 from .._waits import RUNNING
 from ..errors import Error, Internal
@@ -39,7 +39,7 @@ BUSY_BEFORE_STOP = 300.0  # seconds for which a busy branch can still reach a st
 WARN_AFTER = 30.0  # seconds for which a busy branch has kept the task in the worker
 MARGIN = 2 * POLL  # seconds of the attempt's time limit that a wait on suspicion leaves unused
 EXTRA_TIME_MAX = 30.0  # seconds that such waits add to that limit in one delivery, so that it still ends a handler that hangs
-TOTAL_TIMEOUT_SHARE = 0.05  # the most that the wary wait takes of a task's total timeout
+SMALL_SHARE = 0.05  # of a time limit; such a wait may take that much without giving it back
 DAY = 86400.0
 
 
@@ -128,7 +128,7 @@ class Waiting:
                         "at work, put that work into `with step.hold()`", self.job.task, self.job.type)
 
     def has_time_for(self, seconds: float) -> bool:
-        return time.monotonic() + seconds + MARGIN < self.job.times_out_at
+        return monotonic() + seconds + MARGIN < self.job.times_out_at
 
     # ---- one step
 
@@ -400,17 +400,19 @@ class Waiting:
 
     def wary_patience(self) -> float:
         """Nothing can move the total timeout, so the wait must be short beside it."""
-        share_of_total = TOTAL_TIMEOUT_SHARE * self.job.close_ms / 1000 or math.inf
-        return min(self.within_time_limit(PATIENCE_MAX), share_of_total)
+        return min(PATIENCE_MAX, SMALL_SHARE * self.job.close_ms / 1000 or math.inf)
 
     def give_time_back(self, quiet: float) -> None:
         """Moves the attempt's time limit by the time of a wait on suspicion. Otherwise a compensation that fits into the limit could time
-        out, and be repeated, in every attempt."""
+        out, and be repeated, in every attempt.
+
+        A distant limit stays, because a queue with `--renew task` would move the lease there too."""
         now = self.loop.time()
         waited = min(quiet, now - self.extra_time_given_at, EXTRA_TIME_MAX - self.extra_time)
-        time_left = self.job.times_out_at - time.monotonic()
+        time_left = self.job.times_out_at - monotonic()
+        is_limit_near = 0 < SMALL_SHARE * time_left < PATIENCE_MAX
 
-        if waited > 0 and 0 < time_left < math.inf:
+        if waited > 0 and is_limit_near:
             self.job.move_timeout(math.ceil((time_left + waited) * 1000))
             self.extra_time += waited
             self.extra_time_given_at = now
