@@ -64,7 +64,7 @@ class Job:
     at_most_once = 0  # 0, 1 or ONCE_BY_WORKER
     has_one_attempt = False  # it is the last attempt, and would be even if no other had failed
     execution_ms = 0
-    close_ms = 0  # its total timeout. The worker cannot know how much of that is left
+    close_ms = 0  # its total timeout, from the submission
     code_version = 0  # of the function that runs it
 
     # What its handler has done so far.

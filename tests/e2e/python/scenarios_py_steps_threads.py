@@ -8,7 +8,6 @@ import contextlib
 import contextvars
 import gc
 import importlib.util
-import itertools
 import multiprocessing
 import queue
 import threading
@@ -20,9 +19,9 @@ from unittest import mock
 from broker import WAIT_S, Skip, equal, main, wait_until
 from package import hillock, raises, refused
 from step_support import DAY, logged, on_both, on_broker, suspended_in
+from step_threads import SLOW, after, in_pool, nap, payments
 
 Context = hillock.Context
-SLOW = 1.0  # seconds; much longer than the patience for a branch that nothing shows
 
 
 def in_threads(*works):
@@ -31,19 +30,6 @@ def in_threads(*works):
         thread.start()
     for thread in threads:
         thread.join()
-
-
-def in_pool(*works, join=lambda futures: None):
-    with ThreadPoolExecutor(len(works)) as pool:
-        join([pool.submit(work) for work in works])
-
-
-def after(prepare, step):
-    return lambda: (prepare(), step())
-
-
-def nap():
-    time.sleep(SLOW)
 
 
 def with_variables(work):
@@ -102,13 +88,6 @@ LATE_PAYMENTS = {
     "queued": queued_in_another_pool,
     "own loop": lambda quick, slow: asyncio.run(slow_coroutine(quick, slow)),
 }
-
-
-def payments(ctx, paid, label):
-    def pay(name):
-        with contextlib.suppress(hillock.Cancelled):
-            ctx.step.run(name, lambda: paid.append(label))
-    return lambda: pay("quick"), lambda: pay("slow")
 
 
 @on_broker
@@ -245,117 +224,6 @@ def idle_helpers_do_not_delay_the_cancellation_of_a_sequential_handler(app, _):
             for task in [awaited.submit(), *map(plain.submit, helpers)]:
                 with raises("CANCELLED"):
                     task.result(WAIT_S)
-    finally:
-        ended.set()
-
-
-@on_broker
-def the_wait_for_an_idle_thread_stays_within_the_time_limit(app, _):
-    paid, ended = [], threading.Event()
-
-    @app.register(attempt_timeout=6, max_attempts=1)
-    def payout(ctx: Context):
-        threading.Thread(target=ended.wait).start()
-        time.sleep(3.2)
-        ctx.step.run("cancel", payout.task(ctx.task).cancel)
-        in_pool(*payments(ctx, paid, "paid"))
-        return "stopped"
-    try:
-        with app:
-            equal((payout.submit().result(WAIT_S), paid), ("stopped", []), "the result and the payments")
-    finally:
-        ended.set()
-
-
-def refund_beside_an_idle_thread(ctx, cancel, refund):
-    ended = threading.Event()
-    threading.Thread(target=ended.wait).start()
-    try:
-        in_pool(lambda: ctx.step.run("cancel", cancel))
-        return ctx.step.run("ship", lambda: "shipped")
-    except hillock.Cancelled:
-        return ctx.step.run("refund", refund)
-    finally:
-        ended.set()
-
-
-@on_broker
-def the_wait_for_an_idle_thread_leaves_a_refund_its_time(app, broker):
-    """The refund fits into each limit, but not together with the wait."""
-    def refund():
-        time.sleep(8)
-        return "refunded"
-
-    @app.register(concurrency=2)
-    def order(ctx: Context):
-        return refund_beside_an_idle_thread(ctx, order.task(ctx.task).cancel, refund)
-
-    @app.register(attempt_timeout=12)
-    def limited(ctx: Context):
-        return refund_beside_an_idle_thread(ctx, limited.task(ctx.task).cancel, refund)
-
-    with app:
-        only_the_worker_knows_the_limit = hillock.find("s", "limited", url=broker.url)
-        tasks = {"attempt timeout": order.options(attempt_timeout=12, max_attempts=1).submit(),
-                 "total timeout": order.options(total_timeout=14).submit(),
-                 "the worker's limit": only_the_worker_knows_the_limit.options(max_attempts=1).submit()}
-        for task in tasks.values():
-            with contextlib.suppress(hillock.Error):
-                task.result(WAIT_S)
-        equal({limit: task.state for limit, task in tasks.items()}, dict.fromkeys(tasks, "done"), "the states")
-
-
-@on_broker
-def a_refund_that_hangs_after_the_wait_for_an_idle_thread_ends_at_its_limit_or_its_lease(app, broker):
-    began, ended = [], threading.Event()
-
-    @app.register(concurrency=2, max_attempts=1)
-    def order(ctx: Context):
-        return refund_beside_an_idle_thread(ctx, order.task(ctx.task).cancel, lambda: (began.append(ctx.task), ended.wait()))
-
-    broker.run("queue", "create", order.service, "--renew", "task", "--lease", "10s")
-    try:
-        with app, mock.patch("hillock._steps._waiting.PATIENCE_MAX", SLOW):
-            limited, leased = order.options(attempt_timeout=6).submit(), order.options(attempt_timeout=DAY).submit()
-            with raises("TIMEOUT", "the attempt exceeded"):
-                limited.result(WAIT_S)
-            wait_until(lambda: leased.state == "dead", "the end of the lease")
-            equal(set(began), {limited.id, leased.id}, "the tasks whose refund has begun")
-    finally:
-        ended.set()
-
-
-@on_broker
-def a_short_time_limit_that_the_handler_has_extended_does_not_shorten_the_wait_for_a_thread(app, _):
-    paid = []
-
-    @app.register(attempt_timeout=4, max_attempts=1)
-    def payout(ctx: Context):
-        ctx.extend(DAY)
-        ctx.step.run("cancel", payout.task(ctx.task).cancel)
-        quick, slow = payments(ctx, paid, "paid")
-        in_pool(quick, after(lambda: time.sleep(4), slow))
-    with app:
-        payout.submit().result(WAIT_S)
-    equal(paid, [], "the payments")
-
-
-@on_broker
-def steps_that_keep_interrupting_the_wait_for_a_thread_do_not_lift_the_time_limit(app, _):
-    ended = threading.Event()
-
-    @app.register(attempt_timeout=6, max_attempts=1)
-    def order(ctx: Context):
-        def keep_lock():
-            for turn in itertools.count():
-                if ended.wait(SLOW):
-                    return
-                ctx.step.uncancellable().run(f"lock-{turn}", int)
-        threading.Thread(target=keep_lock).start()
-        return refund_beside_an_idle_thread(ctx, order.task(ctx.task).cancel, ended.wait)
-    try:
-        with app, mock.patch("hillock._steps._waiting.EXTRA_TIME_MAX", SLOW), raises("TIMEOUT", "the attempt exceeded"):
-            order.submit().result(WAIT_S)
     finally:
         ended.set()
 
@@ -644,14 +512,9 @@ def the_wrappers_of_joins_change_nothing(app, _):
 main([a_thread_gets_the_cancellation_at_its_first_step, a_coroutine_gets_the_cancellation_if_only_its_threads_take_steps,
       a_coroutine_that_waits_for_a_signal_in_a_library_gets_the_cancellation, a_coroutine_that_waits_in_anyio_gets_the_cancellation,
       the_wait_for_a_helper_leaves_a_busy_branch_its_time, idle_helpers_do_not_delay_the_cancellation_of_a_sequential_handler,
-      the_wait_for_an_idle_thread_stays_within_the_time_limit, the_wait_for_an_idle_thread_ends_before_the_timeout_of_a_join,
-      the_wait_for_an_idle_thread_leaves_a_refund_its_time,
-      a_refund_that_hangs_after_the_wait_for_an_idle_thread_ends_at_its_limit_or_its_lease,
-      a_short_time_limit_that_the_handler_has_extended_does_not_shorten_the_wait_for_a_thread,
-      steps_that_keep_interrupting_the_wait_for_a_thread_do_not_lift_the_time_limit,
-      threads_that_cannot_pay_do_not_delay_a_cancellation, a_thread_that_waits_for_the_cancelled_ones_can_still_compensate,
-      a_result_is_kept_while_a_branch_listens, a_result_is_kept_after_a_signal_that_is_slower_than_any_patience,
-      a_handler_that_joins_its_listeners_is_not_replayed, a_handler_that_ends_only_because_of_the_suspension_is_replayed_twice,
-      the_replays_also_end_if_no_process_remembers_the_last_one, a_replay_for_a_late_end_stays_within_the_time_limit,
-      a_loop_that_ends_while_it_is_examined_leaves_no_step_waiting, a_finished_task_is_freed_whatever_it_has_started,
-      the_wrappers_of_joins_change_nothing])
+      the_wait_for_an_idle_thread_ends_before_the_timeout_of_a_join, threads_that_cannot_pay_do_not_delay_a_cancellation,
+      a_thread_that_waits_for_the_cancelled_ones_can_still_compensate, a_result_is_kept_while_a_branch_listens,
+      a_result_is_kept_after_a_signal_that_is_slower_than_any_patience, a_handler_that_joins_its_listeners_is_not_replayed,
+      a_handler_that_ends_only_because_of_the_suspension_is_replayed_twice, the_replays_also_end_if_no_process_remembers_the_last_one,
+      a_replay_for_a_late_end_stays_within_the_time_limit, a_loop_that_ends_while_it_is_examined_leaves_no_step_waiting,
+      a_finished_task_is_freed_whatever_it_has_started, the_wrappers_of_joins_change_nothing])

@@ -97,6 +97,7 @@ class Journals:
                 raise error_of("Cancelled", "the task was cancelled before its first step")
             if not self.of(task).begun:
                 self.of(task).begun, self.of(task).code_version = True, m["code_version"]
+            self.broker.times.reported(task, verb, 0)  # it counts as a heartbeat
         if verb == "TaskRecord":
             return self.record(task, m)
         page = {**self.read(self.of(task), m["cursor"], by_worker=bool(m["attempt"])), "code_version": self.of(task).code_version}
@@ -202,7 +203,7 @@ class Journals:
 
     def arrive(self, task: Task, entry: Entry) -> None:
         journal = self.of(task)
-        journal.entries.append(entry)
+        journal.entries.append(entry._replace(time_ms=int(time.time() * 1000)))
         journal.arrivals += 1
         if journal.ends_wait(entry):
             self.wake(task)

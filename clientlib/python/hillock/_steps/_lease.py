@@ -181,6 +181,7 @@ class Lease:
                 self.unreached.noted_step = entry.name
                 continue
 
+            self.journal.note_time(entry.time_ms)
             if entry.is_arrival:
                 self.journal.arrive(self.cursor, entry)
             elif not self.loaded:

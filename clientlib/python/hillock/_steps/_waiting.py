@@ -399,8 +399,10 @@ class Waiting:
         self.wake_all()
 
     def wary_patience(self) -> float:
-        """Nothing can move the total timeout, so the wait must be short beside it."""
-        return min(PATIENCE_MAX, SMALL_SHARE * self.job.close_ms / 1000 or math.inf)
+        """Nothing can move the total timeout, so the wait must be short beside what can be left of it."""
+        left_at_most = (self.job.close_ms - self.journal.span_ms) / 1000
+        has_total_timeout = left_at_most > 0  # a task that has outlived it was retried by hand, which lifts it
+        return min(PATIENCE_MAX, SMALL_SHARE * left_at_most) if has_total_timeout else PATIENCE_MAX
 
     def give_time_back(self, quiet: float) -> None:
         """Moves the attempt's time limit by the time of a wait on suspicion. Otherwise a compensation that fits into the limit could time

@@ -1,0 +1,156 @@
+"""A cancellation that waits for a Python handler's threads, and the time limits of its task.
+
+Usage: run.py scenarios_py_steps_limits BUILD_DIR [TEST...]"""
+
+import contextlib
+import itertools
+import threading
+import time
+from unittest import mock
+
+from broker import WAIT_S, equal, main, wait_until
+from package import hillock, raises
+from step_support import DAY, on_both, on_broker
+from step_threads import SLOW, after, in_pool, payments
+
+Context = hillock.Context
+
+
+@on_broker
+def the_wait_for_an_idle_thread_stays_within_the_time_limit(app, _):
+    paid, ended = [], threading.Event()
+
+    @app.register(attempt_timeout=6, max_attempts=1)
+    def payout(ctx: Context):
+        threading.Thread(target=ended.wait).start()
+        time.sleep(3.2)
+        ctx.step.run("cancel", payout.task(ctx.task).cancel)
+        in_pool(*payments(ctx, paid, "paid"))
+        return "stopped"
+    try:
+        with app:
+            equal((payout.submit().result(WAIT_S), paid), ("stopped", []), "the result and the payments")
+    finally:
+        ended.set()
+
+
+def refund_beside_an_idle_thread(ctx, cancel, refund):
+    ended = threading.Event()
+    threading.Thread(target=ended.wait).start()
+    try:
+        in_pool(lambda: ctx.step.run("cancel", cancel))
+        return ctx.step.run("ship", lambda: "shipped")
+    except hillock.Cancelled:
+        return ctx.step.run("refund", refund)
+    finally:
+        ended.set()
+
+
+@on_broker
+def the_wait_for_an_idle_thread_leaves_a_refund_its_time(app, broker):
+    """The refund fits into each limit, but not together with the wait."""
+    def refund():
+        time.sleep(8)
+        return "refunded"
+
+    @app.register(concurrency=2)
+    def order(ctx: Context):
+        return refund_beside_an_idle_thread(ctx, order.task(ctx.task).cancel, refund)
+
+    @app.register(attempt_timeout=12)
+    def limited(ctx: Context):
+        return refund_beside_an_idle_thread(ctx, limited.task(ctx.task).cancel, refund)
+
+    with app:
+        only_the_worker_knows_the_limit = hillock.find("s", "limited", url=broker.url)
+        tasks = {"attempt timeout": order.options(attempt_timeout=12, max_attempts=1).submit(),
+                 "total timeout": order.options(total_timeout=14).submit(),
+                 "the worker's limit": only_the_worker_knows_the_limit.options(max_attempts=1).submit()}
+        for task in tasks.values():
+            with contextlib.suppress(hillock.Error):
+                task.result(WAIT_S)
+        equal({limit: task.state for limit, task in tasks.items()}, dict.fromkeys(tasks, "done"), "the states")
+
+
+@on_both
+def the_wait_for_an_idle_thread_keeps_a_task_with_a_heartbeat_alive(app):
+    @app.register(max_attempts=1)
+    def order(ctx: Context):
+        return refund_beside_an_idle_thread(ctx, order.task(ctx.task).cancel, lambda: "refunded")
+    with app:
+        equal(order.options(heartbeat=5).submit().result(WAIT_S), "refunded", "the result")
+
+
+@on_both
+def the_wait_for_an_idle_thread_shrinks_with_what_is_left_of_the_total_timeout(app):
+    """The share is larger than usual, so that a wait for that part of the whole limit would outlast the task."""
+    @app.register(max_attempts=1)
+    def order(ctx: Context):
+        ctx.step.run("charge", int)
+        time.sleep(9)
+        return refund_beside_an_idle_thread(ctx, order.task(ctx.task).cancel, lambda: "refunded")
+    with app, mock.patch("hillock._steps._waiting.SMALL_SHARE", 0.5):
+        equal(order.options(total_timeout=16).submit().result(WAIT_S), "refunded", "the result")
+
+
+@on_broker
+def a_refund_that_hangs_after_the_wait_for_an_idle_thread_ends_at_its_limit_or_its_lease(app, broker):
+    began, ended = [], threading.Event()
+
+    @app.register(concurrency=2, max_attempts=1)
+    def order(ctx: Context):
+        return refund_beside_an_idle_thread(ctx, order.task(ctx.task).cancel, lambda: (began.append(ctx.task), ended.wait()))
+
+    broker.run("queue", "create", order.service, "--renew", "task", "--lease", "10s")
+    try:
+        with app, mock.patch("hillock._steps._waiting.PATIENCE_MAX", SLOW):
+            limited, leased = order.options(attempt_timeout=6).submit(), order.options(attempt_timeout=DAY).submit()
+            with raises("TIMEOUT", "the attempt exceeded"):
+                limited.result(WAIT_S)
+            wait_until(lambda: leased.state == "dead", "the end of the lease")
+            equal(set(began), {limited.id, leased.id}, "the tasks whose refund has begun")
+    finally:
+        ended.set()
+
+
+@on_broker
+def a_short_time_limit_that_the_handler_has_extended_does_not_shorten_the_wait_for_a_thread(app, _):
+    paid = []
+
+    @app.register(attempt_timeout=4, max_attempts=1)
+    def payout(ctx: Context):
+        ctx.extend(DAY)
+        ctx.step.run("cancel", payout.task(ctx.task).cancel)
+        quick, slow = payments(ctx, paid, "paid")
+        in_pool(quick, after(lambda: time.sleep(4), slow))
+    with app:
+        payout.submit().result(WAIT_S)
+    equal(paid, [], "the payments")
+
+
+@on_broker
+def steps_that_keep_interrupting_the_wait_for_a_thread_do_not_lift_the_time_limit(app, _):
+    ended = threading.Event()
+
+    @app.register(attempt_timeout=6, max_attempts=1)
+    def order(ctx: Context):
+        def keep_lock():
+            for turn in itertools.count():
+                if ended.wait(SLOW):
+                    return
+                ctx.step.uncancellable().run(f"lock-{turn}", int)
+        threading.Thread(target=keep_lock).start()
+        return refund_beside_an_idle_thread(ctx, order.task(ctx.task).cancel, ended.wait)
+    try:
+        with app, mock.patch("hillock._steps._waiting.EXTRA_TIME_MAX", SLOW), raises("TIMEOUT", "the attempt exceeded"):
+            order.submit().result(WAIT_S)
+    finally:
+        ended.set()
+
+
+main([the_wait_for_an_idle_thread_stays_within_the_time_limit, the_wait_for_an_idle_thread_leaves_a_refund_its_time,
+      the_wait_for_an_idle_thread_keeps_a_task_with_a_heartbeat_alive,
+      the_wait_for_an_idle_thread_shrinks_with_what_is_left_of_the_total_timeout,
+      a_refund_that_hangs_after_the_wait_for_an_idle_thread_ends_at_its_limit_or_its_lease,
+      a_short_time_limit_that_the_handler_has_extended_does_not_shorten_the_wait_for_a_thread,
+      steps_that_keep_interrupting_the_wait_for_a_thread_do_not_lift_the_time_limit])

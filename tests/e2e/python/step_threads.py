@@ -1,0 +1,29 @@
+"""What the tests of steps in threads share: branches that reach their step at once, or late."""
+
+import contextlib
+import time
+from concurrent.futures import ThreadPoolExecutor
+
+from package import hillock
+
+SLOW = 1.0  # seconds; much longer than the patience for a branch that nothing shows
+
+
+def in_pool(*works, join=lambda futures: None):
+    with ThreadPoolExecutor(len(works)) as pool:
+        join([pool.submit(work) for work in works])
+
+
+def after(prepare, step):
+    return lambda: (prepare(), step())
+
+
+def nap():
+    time.sleep(SLOW)
+
+
+def payments(ctx, paid, label):
+    def pay(name):
+        with contextlib.suppress(hillock.Cancelled):
+            ctx.step.run(name, lambda: paid.append(label))
+    return lambda: pay("quick"), lambda: pay("slow")
