@@ -19,7 +19,8 @@ struct steps_request {
 	const struct msg_request *m;
 	uint32_t correlation;
 	uint64_t task;
-	struct steps_delivery delivery; /* for the reply to a worker */
+	struct steps_delivery delivery;  /* for the reply to a worker */
+	struct steps_time_limits limits; /* the same */
 	uint32_t due_below; /* as in struct steps_view */
 	char text[256];
 };
@@ -71,14 +72,22 @@ static void message_applied(struct shard *s, struct pending *p, const struct app
 
 static void begin_applied(struct shard *s, struct pending *p, const struct applied *applied)
 {
-	const uint32_t code_version = applied->code == ERR_OK ? steps_code_version(s->tasks, p->asked) : 0;
-	if (code_version == 0) {
+	if (applied->code != ERR_OK || p->conn->gone || p->conn->closing) {
+		reply_applied(p, applied, false);
+		return;
+	}
+
+	const uint32_t code_version = steps_code_version(s->tasks, p->asked);
+	const struct steps_time_limits limits = steps_time_limits(s->tasks, p->asked, s->clock.wall_ms);
+	const bool has_more_to_tell = code_version > 0 || limits.total_left_ms > 0 || limits.extend_moves_lease;
+	if (!has_more_to_tell) {
 		reply_applied(p, applied, false);
 		return;
 	}
 
 	s->answer.kind = FRAME_REPLY;
-	s->answer.reply = (struct msg_reply){ .count = applied->affected, .code_version = code_version };
+	s->answer.reply = (struct msg_reply){ .count = applied->affected, .code_version = code_version,
+					      .total_left_ms = limits.total_left_ms, .extend_moves_lease = limits.extend_moves_lease };
 	msg_encode(conn_out(p->conn), &s->answer, p->correlation, NULL, 0);
 	conn_touch(p->conn);
 }
@@ -304,7 +313,8 @@ static void reply_page(struct steps_request *r, struct span page, uint32_t arriv
 	r->s->answer.reply = (struct msg_reply){ .count = arrivals, .next = next, .specs = &page, .spec_count = page.len > 0,
 						 .code_version = steps_code_version(r->s->tasks, r->task), .cut_off = r->delivery.cut_off,
 						 .cut_off_for_markers = r->delivery.cut_off_for_markers, .hand_backs = r->delivery.hand_backs,
-						 .pass_step = r->delivery.pass_step };
+						 .pass_step = r->delivery.pass_step, .total_left_ms = r->limits.total_left_ms,
+						 .extend_moves_lease = r->limits.extend_moves_lease };
 	msg_encode(conn_out(r->c), &r->s->answer, r->correlation, NULL, 0);
 	conn_touch(r->c);
 }
@@ -355,8 +365,10 @@ static enum err journal(struct steps_request *r)
 		return begin(r);
 	if (by_worker && r->m->cursor == 0 && steps_unapplied(s->tasks, r->task)) /* an earlier attempt may have written it */
 		return ERR_AGAIN;
-	if (by_worker)
+	if (by_worker) {
 		r->delivery = steps_delivery_reads(s->tasks, r->task, r->m->cursor);
+		r->limits = steps_time_limits(s->tasks, r->task, s->clock.wall_ms);
+	}
 
 	struct buf entries = { NULL, 0, 0 };
 	const struct steps_view view = steps_show(s->tasks, r->task);

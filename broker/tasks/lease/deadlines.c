@@ -59,9 +59,14 @@ void lease_renew(struct tasks *t, struct hot *h, uint64_t now_ms)
 		lease_warn_again(t, h);
 }
 
+bool lease_has_silence_limit(const struct hot *h)
+{
+	return h->life && h->life->silence_ms > 0;
+}
+
 void lease_extend(struct tasks *t, struct hot *h, uint64_t more_ms, uint64_t now_ms)
 {
-	const bool has_silence_limit = h->life && h->life->silence_ms;
+	const bool has_silence_limit = lease_has_silence_limit(h);
 	if (h->overrun_ms) {
 		h->overrun_ms = ms_after(now_ms, more_ms);
 		lease_changed(t, h, now_ms);

@@ -71,6 +71,7 @@ void lease_unpack(struct hot *h, uint32_t acquired, uint64_t leased_ms, uint32_t
 
 void lease_set_terms(struct tasks *t, struct hot *h, const struct lease_terms *terms, uint64_t now_ms);
 void lease_set_silence(struct tasks *t, struct hot *h, uint64_t silence_ms, uint64_t now_ms);
+bool lease_has_silence_limit(const struct hot *h);                                     /* only reports renew it, and Extend moves it */
 void lease_renew(struct tasks *t, struct hot *h, uint64_t now_ms);                     /* its worker has said something about the task */
 void lease_extend(struct tasks *t, struct hot *h, uint64_t more_ms, uint64_t now_ms); /* its worker asks for so much time from now on */
 void lease_postpone(struct tasks *t, struct hot *h, uint64_t ms, uint64_t now_ms);    /* adds to every deadline of the attempt */

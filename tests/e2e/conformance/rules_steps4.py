@@ -56,6 +56,36 @@ def an_orderly_end_is_no_cut_off_for_markers(w, c):
     same(pick(take(worker)[1], "cut_off cut_off_for_markers"), (True, False))
 
 
+@rule("18.10")
+def a_read_tells_what_is_left_of_the_total_timeout(w, c):
+    hour_ms = 3_600_000
+    task, worker = c.put(close_ms=hour_ms, delay_ms=200), w.client(features=STEPS4).work()
+    ref, read = take(worker)
+    for reply in read, worker.do("TaskJournal", **lease(ref)):
+        assert hour_ms / 2 < reply["total_left_ms"] <= hour_ms - 200, reply["total_left_ms"]
+
+    # A retry by hand lifts the limit.
+    same(worker.settle("Reject", ref)[0], "OK")
+    c.do("TaskRetry", tasks=[task])
+    same(take(worker)[1]["total_left_ms"], 0)
+
+
+@rule("18.10")
+def a_read_tells_if_an_extend_moves_this_lease(w, c):
+    c.put()
+    worker = w.client(features=STEPS4).work()
+    ref, read = take(worker)
+    c.do("QueueSet", "t", settings={"renew": 1, "lease_ms": 600_000})
+    same((read["extend_moves_lease"], worker.do("TaskJournal", **lease(ref))["extend_moves_lease"]), (False, False))
+
+    worker.settle("Release", ref)
+    same(take(worker)[1]["extend_moves_lease"], True)
+
+    # So does the read that begins a task's steps.
+    c.put()
+    same(take(worker)[1]["extend_moves_lease"], True)
+
+
 @rule("18.2")
 def a_start_note_follows_the_entries_until_the_function_has_gone_on(w, c):
     def seen_by(client, **values):

@@ -768,6 +768,8 @@ type Reply struct {
 	CutOffForMarkers bool
 	HandBacks        uint8
 	PassStep         string
+	TotalLeftMs      uint64
+	ExtendMovesLease bool
 }
 
 func (m *Reply) visit(c *codec) {
@@ -775,6 +777,7 @@ func (m *Reply) visit(c *codec) {
 	integer(c, 3, &m.Next, 8, 0)
 	integer(c, 11, &m.Asked, 8, 0)
 	integer(c, 12, &m.HistoryFromMs, 8, 0)
+	integer(c, 20, &m.TotalLeftMs, 8, 0)
 	text(c, 1, &m.Text, optional)
 	tables(c, 4, &m.Tasks, optional)
 	tables(c, 5, &m.Queues, optional)
@@ -791,4 +794,5 @@ func (m *Reply) visit(c *codec) {
 	boolean(c, 13, &m.CutOff)
 	boolean(c, 17, &m.CutOffForMarkers)
 	integer(c, 18, &m.HandBacks, 1, 0)
+	boolean(c, 21, &m.ExtendMovesLease)
 }

@@ -726,6 +726,8 @@ export interface Reply {
   cutOffForMarkers: boolean;
   handBacks: number;
   passStep: string;
+  totalLeftMs: number;
+  extendMovesLease: boolean;
 }
 export type ReplyInit = fb.Init<Reply, never, {
   tasks: TaskInfoInit[];
@@ -756,4 +758,6 @@ export const Reply = new fb.Table<Reply, ReplyInit>("Reply", [
   fb.scalar("cutOffForMarkers", fb.bool, false),
   fb.scalar("handBacks", fb.u8, 0),
   fb.optional("passStep", fb.text),
+  fb.scalar("totalLeftMs", fb.u64Number, 0),
+  fb.scalar("extendMovesLease", fb.bool, false),
 ]);
