@@ -16,8 +16,8 @@ from package import ROOT
 OLDEST, NEWEST = "3.9", "3.14"
 PACKAGES = ("pandas", "pydantic", "freezegun", "hypothesis", "fastapi", "httpx")
 PROGRAMS = ("scenarios_py_libraries", "scenarios_py_values", "scenarios_functions", "scenarios_py_hooks", "scenarios_py_processes",
-            "scenarios_py_steps_branches", "scenarios_py_steps_joins", "scenarios_py_steps_threads", "scenarios_py_steps_wrappers",
-            "scenarios_py_single")
+            "scenarios_py_steps_branches", "scenarios_py_steps_joins", "scenarios_py_steps_limits", "scenarios_py_steps_threads",
+            "scenarios_py_steps_wrappers", "scenarios_py_single")
 
 
 def interpreter(version):

@@ -1,13 +1,14 @@
 """What the broker does with the version of a function's code, and how it and uncancellable steps meet release 0.6.0.
 
-Usage: run.py long_step_facts BUILD_DIR [TEST...]. The tests play the worker themselves. The first run builds that release."""
+Usage: run.py long_step_facts BUILD_DIR [TEST...]. Most tests play the worker themselves. The first run builds that release."""
 
 import pathlib
 import signal
+import threading
 import unittest.mock
 import urllib.parse
 
-from broker import Broker, contains, equal, main, refused_start, wait_until
+from broker import WAIT_S, Broker, contains, equal, main, refused_start, wait_until
 from cells import Cell, run
 from long_upgrade import Mixed, release
 from package import hillock, raises
@@ -15,6 +16,8 @@ from rules import Client, World, code
 from rules_admin import VERBS, Realm
 from step_entries import step_entry
 from step_requests import COMPENSATION, STEPS3, STEPS4, UNCANCELLABLE, ask_with_payload, journal, lease, record, send, suspend
+from step_support import DAY, new_app
+from step_threads import refund_beside_an_idle_thread
 
 CHARGE, UNLOCK = step_entry("Run", "charge", b"1"), step_entry("Run", "unlock", payload=UNCANCELLABLE)
 NEEDS_UPGRADE = "needs version 0.7.0 on every node"
@@ -307,10 +310,33 @@ def an_older_broker_gets_neither_fact(scratch: pathlib.Path) -> None:
     hillock.close()
 
 
+def a_cancellation_spares_the_limits_that_an_older_broker_does_not_tell(scratch: pathlib.Path) -> None:
+    with released_broker():
+        broker = Broker(scratch / "data", heartbeat="10s")
+
+    began, ended = threading.Event(), threading.Event()
+    with new_app(broker.url) as app, unittest.mock.patch("hillock._steps._waiting.PATIENCE_MAX", DAY):
+        @app.register(max_attempts=1)
+        def order(ctx: hillock.Context, hangs: bool) -> str:
+            refund = (lambda: (began.set(), ended.wait())) if hangs else (lambda: "refunded")
+            return refund_beside_an_idle_thread(ctx, order.task(ctx.task).cancel, refund)
+
+        broker.run("queue", "create", order.service, "--renew", "task", "--lease", "5s")
+        try:
+            with app:
+                equal(order.options(total_timeout=DAY).submit(False).result(WAIT_S), "refunded", "the result")
+                with raises("TIMEOUT", "the lease expired"):
+                    order.options(attempt_timeout=4 * WAIT_S).submit(True).result(WAIT_S)
+                equal(began.is_set(), True, "the refund that hangs has begun")
+        finally:
+            ended.set()
+
+
 main([a_run_is_withheld_from_older_workers, a_run_that_began_without_a_version_has_0,
       repairs_keep_the_version_and_a_round_takes_the_workers,
       after_a_rollback_why_and_doctor_name_the_version, an_erased_run_leaves_no_version, both_facts_survive_a_backup_and_a_move,
       withheld_runs_do_not_make_a_woken_run_wait_for_a_token, a_forced_retry_is_a_cut_off_for_markers,
       a_pass_ends_when_newer_code_suspends_the_task,
       an_orderly_delivery_neither_sets_nor_clears_the_cut_off, only_the_use_of_a_fact_closes_the_way_back,
-      a_cluster_refuses_both_facts_until_its_last_node_is_upgraded, an_older_broker_gets_neither_fact])
+      a_cluster_refuses_both_facts_until_its_last_node_is_upgraded, an_older_broker_gets_neither_fact,
+      a_cancellation_spares_the_limits_that_an_older_broker_does_not_tell])

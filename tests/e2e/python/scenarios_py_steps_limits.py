@@ -8,10 +8,10 @@ import threading
 import time
 from unittest import mock
 
-from broker import WAIT_S, equal, main, wait_until
+from broker import WAIT_S, equal, main
 from package import hillock, raises
 from step_support import DAY, on_both, on_broker
-from step_threads import SLOW, after, in_pool, payments
+from step_threads import SLOW, after, in_pool, payments, refund_beside_an_idle_thread
 
 Context = hillock.Context
 
@@ -34,16 +34,11 @@ def the_wait_for_an_idle_thread_stays_within_the_time_limit(app, _):
         ended.set()
 
 
-def refund_beside_an_idle_thread(ctx, cancel, refund):
-    ended = threading.Event()
-    threading.Thread(target=ended.wait).start()
-    try:
-        in_pool(lambda: ctx.step.run("cancel", cancel))
-        return ctx.step.run("ship", lambda: "shipped")
-    except hillock.Cancelled:
-        return ctx.step.run("refund", refund)
-    finally:
-        ended.set()
+def final_states(tasks):
+    for task in tasks.values():
+        with contextlib.suppress(hillock.Error):
+            task.result(2 * WAIT_S)
+    return {name: task.state for name, task in tasks.items()}
 
 
 @on_broker
@@ -61,15 +56,18 @@ def the_wait_for_an_idle_thread_leaves_a_refund_its_time(app, broker):
     def limited(ctx: Context):
         return refund_beside_an_idle_thread(ctx, limited.task(ctx.task).cancel, refund)
 
+    @app.register(attempt_timeout=12, max_attempts=1)
+    def leased(ctx: Context):
+        return refund_beside_an_idle_thread(ctx, leased.task(ctx.task).cancel, refund)
+
+    broker.run("queue", "create", leased.service, "--renew", "task", "--lease", "1m")
     with app:
         only_the_worker_knows_the_limit = hillock.find("s", "limited", url=broker.url)
         tasks = {"attempt timeout": order.options(attempt_timeout=12, max_attempts=1).submit(),
                  "total timeout": order.options(total_timeout=14).submit(),
-                 "the worker's limit": only_the_worker_knows_the_limit.options(max_attempts=1).submit()}
-        for task in tasks.values():
-            with contextlib.suppress(hillock.Error):
-                task.result(WAIT_S)
-        equal({limit: task.state for limit, task in tasks.items()}, dict.fromkeys(tasks, "done"), "the states")
+                 "the worker's limit": only_the_worker_knows_the_limit.options(max_attempts=1).submit(),
+                 "a limit that cannot move without the lease": leased.submit()}
+        equal(final_states(tasks), dict.fromkeys(tasks, "done"), "the states")
 
 
 @on_both
@@ -83,32 +81,53 @@ def the_wait_for_an_idle_thread_keeps_a_task_with_a_heartbeat_alive(app):
 
 @on_both
 def the_wait_for_an_idle_thread_shrinks_with_what_is_left_of_the_total_timeout(app):
-    """The share is larger than usual, so that a wait for that part of the whole limit would outlast the task."""
-    @app.register(max_attempts=1)
-    def order(ctx: Context):
-        ctx.step.run("charge", int)
-        time.sleep(9)
+    """The share and the patience are larger than usual, so that a wait for that part of the whole limit would outlast the task."""
+    total, spent = 32, 17
+
+    @app.register(concurrency=4, max_attempts=1)
+    def order(ctx: Context, where: str):
+        if not ctx.step.carried():
+            ctx.step.run("charge", lambda: time.sleep(spent * (where in ("first step", "earlier round"))))
+            if where == "earlier round":
+                ctx.step.continue_as_new(True)
+
+        time.sleep(spent * (where == "between steps"))
         return refund_beside_an_idle_thread(ctx, order.task(ctx.task).cancel, lambda: "refunded")
-    with app, mock.patch("hillock._steps._waiting.SMALL_SHARE", 0.5):
-        equal(order.options(total_timeout=16).submit().result(WAIT_S), "refunded", "the result")
+
+    with app, mock.patch.multiple("hillock._steps._waiting", SMALL_SHARE=0.5, PATIENCE_MAX=total):
+        limited = order.options(total_timeout=total)
+        tasks = {where: limited.submit(where) for where in ("first step", "earlier round", "between steps")}
+        tasks["delay"] = order.options(total_timeout=total, delay=spent).submit("delay")
+        equal(final_states(tasks), dict.fromkeys(tasks, "done"), "the states, by where the time was spent")
 
 
 @on_broker
 def a_refund_that_hangs_after_the_wait_for_an_idle_thread_ends_at_its_limit_or_its_lease(app, broker):
     began, ended = [], threading.Event()
 
-    @app.register(concurrency=2, max_attempts=1)
-    def order(ctx: Context):
-        return refund_beside_an_idle_thread(ctx, order.task(ctx.task).cancel, lambda: (began.append(ctx.task), ended.wait()))
+    def hang(ctx, function):
+        return refund_beside_an_idle_thread(ctx, function.task(ctx.task).cancel, lambda: (began.append(ctx.task), ended.wait()))
 
-    broker.run("queue", "create", order.service, "--renew", "task", "--lease", "10s")
+    @app.register(max_attempts=1)
+    def limited(ctx: Context):
+        return hang(ctx, limited)
+
+    @app.register(concurrency=2, max_attempts=1)
+    def leased(ctx: Context):
+        return hang(ctx, leased)
+
+    broker.run("queue", "create", leased.service, "--renew", "task", "--lease", "5s")
     try:
-        with app, mock.patch("hillock._steps._waiting.PATIENCE_MAX", SLOW):
-            limited, leased = order.options(attempt_timeout=6).submit(), order.options(attempt_timeout=DAY).submit()
+        with app:
+            timed = limited.options(attempt_timeout=6).submit()
+            silent = [leased.options(attempt_timeout=limit).submit() for limit in (4 * WAIT_S, DAY)]
+
             with raises("TIMEOUT", "the attempt exceeded"):
-                limited.result(WAIT_S)
-            wait_until(lambda: leased.state == "dead", "the end of the lease")
-            equal(set(began), {limited.id, leased.id}, "the tasks whose refund has begun")
+                timed.result(WAIT_S)
+            for task in silent:
+                with raises("TIMEOUT", "the lease expired"):
+                    task.result(WAIT_S)
+            equal(set(began), {task.id for task in (timed, *silent)}, "the tasks whose refund has begun")
     finally:
         ended.set()
 

@@ -1,6 +1,7 @@
 """What the tests of steps in threads share: branches that reach their step at once, or late."""
 
 import contextlib
+import threading
 import time
 from concurrent.futures import ThreadPoolExecutor
 
@@ -27,3 +28,15 @@ def payments(ctx, paid, label):
         with contextlib.suppress(hillock.Cancelled):
             ctx.step.run(name, lambda: paid.append(label))
     return lambda: pay("quick"), lambda: pay("slow")
+
+
+def refund_beside_an_idle_thread(ctx, cancel, refund):
+    ended = threading.Event()
+    threading.Thread(target=ended.wait).start()
+    try:
+        in_pool(lambda: ctx.step.run("cancel", cancel))
+        return ctx.step.run("ship", lambda: "shipped")
+    except hillock.Cancelled:
+        return ctx.step.run("refund", refund)
+    finally:
+        ended.set()

@@ -109,7 +109,8 @@ class Journals:
         follows_loss = journal.first_reader != task.attempt
         return {"cut_off": (follows_loss or journal.has_ended_orderly) and not journal.cancelled_again and not task.is_last_attempt,
                 "cut_off_for_markers": follows_loss and not journal.cancelled_again,
-                "hand_backs": journal.hand_backs, "pass_step": journal.passing[1] if journal.passing[0] == task.attempt else ""}
+                "hand_backs": journal.hand_backs, "pass_step": journal.passing[1] if journal.passing[0] == task.attempt else "",
+                "total_left_ms": self.broker.times.total_left_ms(task)}
 
     def note_orderly(self, task: Task) -> None:
         """The delivery has stored every attempt, so it neither sets nor clears the cut-off for markers."""
@@ -203,7 +204,7 @@ class Journals:
 
     def arrive(self, task: Task, entry: Entry) -> None:
         journal = self.of(task)
-        journal.entries.append(entry._replace(time_ms=int(time.time() * 1000)))
+        journal.entries.append(entry)
         journal.arrivals += 1
         if journal.ends_wait(entry):
             self.wake(task)

@@ -66,6 +66,11 @@ class Times:
             self.lines.setdefault((queue, head["order_key"]), collections.deque()).append(task)
         task.at_end.append(lambda: self.ended(task, queue))
 
+    def total_left_ms(self, task: Task) -> int:
+        """0 if the task has no total timeout."""
+        timer = self.timers.get((task.id, "close"))
+        return max(int((timer.when() - background().time()) * 1000), 1) if timer else 0
+
     def holds(self, task: Task) -> bool:
         """True if a task that is ready must wait for an earlier one with its ordering key."""
         line = self.lines.get((task.head["queue"] or task.head["type"], task.head["order_key"]))

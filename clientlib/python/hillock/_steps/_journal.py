@@ -115,12 +115,6 @@ class Journal:
         self.generation = 0
         self.key_generations: dict[str, int] = {}  # of the steps whose key does not have `other_keys`
         self.other_keys = 0
-        self.first_time_ms = 0  # of the first entry, by the broker's clock
-        self.span_ms = 0  # from there to the latest entry that was read. The task is at least that old
-
-    def note_time(self, time_ms: int) -> None:
-        self.first_time_ms = self.first_time_ms or time_ms
-        self.span_ms = max(self.span_ms, time_ms - self.first_time_ms)
 
     def arrive(self, number: int, entry: Entry) -> None:
         self.arrivals += 1

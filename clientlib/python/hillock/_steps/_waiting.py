@@ -80,7 +80,7 @@ class Waiting:
         self.is_dry_run = False  # a test replays a saved journal, so nothing may run or be stored
         self.patience = self.within_time_limit(PATIENCE_MAX)  # seconds for which other branches can still delay held errors
         self.extra_time = 0.0  # seconds by which waits on suspicion have moved the attempt's time limit
-        self.extra_time_given_at = -math.inf  # in loop time
+        self.extra_time_given_at = -math.inf  # as `monotonic`
         self.warned = False
         self.has_overlap = False  # two steps have been active at once
         self.may_wait_long: bool | None = None  # before a hand-back; None until a step waits for a marker
@@ -398,23 +398,24 @@ class Waiting:
         self.cancellation.release(finding.queued)
         self.wake_all()
 
+    def may_move_time_limit(self) -> bool:
+        """A lease that moved to the attempt's end would keep a compensation that hangs from its retry."""
+        return not self.lease.extend_may_move_lease and self.extra_time < EXTRA_TIME_MAX
+
     def wary_patience(self) -> float:
-        """Nothing can move the total timeout, so the wait must be short beside what can be left of it."""
-        left_at_most = (self.job.close_ms - self.journal.span_ms) / 1000
-        has_total_timeout = left_at_most > 0  # a task that has outlived it was retried by hand, which lifts it
-        return min(PATIENCE_MAX, SMALL_SHARE * left_at_most) if has_total_timeout else PATIENCE_MAX
+        """The wait must be short beside each limit that it cannot move. Nothing can move the total timeout."""
+        fixed_limit = min(self.lease.expires_at, math.inf if self.may_move_time_limit() else self.job.times_out_at)
+        return min(PATIENCE_MAX, SMALL_SHARE * (fixed_limit - monotonic()))
 
     def give_time_back(self, quiet: float) -> None:
         """Moves the attempt's time limit by the time of a wait on suspicion. Otherwise a compensation that fits into the limit could time
-        out, and be repeated, in every attempt.
-
-        A distant limit stays, because a queue with `--renew task` would move the lease there too."""
-        now = self.loop.time()
-        waited = min(quiet, now - self.extra_time_given_at, EXTRA_TIME_MAX - self.extra_time)
-        time_left = self.job.times_out_at - monotonic()
+        out, and be repeated, in every attempt. A limit stays if the whole wait is only a small share of it."""
+        now = monotonic()
+        waited = min(quiet, now - self.extra_time_given_at)
+        time_left = self.job.times_out_at - now
         is_limit_near = 0 < SMALL_SHARE * time_left < PATIENCE_MAX
 
-        if waited > 0 and is_limit_near:
+        if is_limit_near and self.may_move_time_limit():
             self.job.move_timeout(math.ceil((time_left + waited) * 1000))
             self.extra_time += waited
             self.extra_time_given_at = now
