@@ -63,17 +63,6 @@ void steps_heard(struct tasks *t, uint64_t task, uint64_t now_ms)
 	lease_renew(t, hot_find(t, task), now_ms);
 }
 
-struct steps_time_limits steps_time_limits(const struct tasks *t, uint64_t task, uint64_t now_ms)
-{
-	const struct hot *h = hot_find(t, task);
-	if (!h || !h->life)
-		return (struct steps_time_limits){ 0 };
-
-	/* 0 means that there is no total timeout, so one that is due has 1 ms left. */
-	const uint64_t close_ms = h->life->close_ms, left_ms = close_ms > now_ms ? close_ms - now_ms : 1;
-	return (struct steps_time_limits){ .total_left_ms = close_ms ? left_ms : 0, .extend_moves_lease = lease_has_silence_limit(h) };
-}
-
 enum err steps_propose_begin(struct tasks *t, struct log *log, uint64_t task, uint64_t key, uint32_t code_version, char text[256])
 {
 	struct hot *h = hot_find(t, task);

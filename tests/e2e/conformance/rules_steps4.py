@@ -71,19 +71,35 @@ def a_read_tells_what_is_left_of_the_total_timeout(w, c):
 
 
 @rule("18.10")
-def a_read_tells_if_an_extend_moves_this_lease(w, c):
-    c.put()
+def a_read_tells_the_total_timeout_of_an_open_parent(w, c):
+    hour_ms = 3_600_000
+    parent, worker = c.put(close_ms=hour_ms), w.client(features=STEPS4).work()
+    parent_ref, _ = take(worker)
+    worker.put(parent=parent, close_ms=9 * hour_ms)
+    worker.put(inherited_parent=parent)
+    (named, read), (_, inherited_read) = take(worker), take(worker)
+    same((hour_ms / 2 < read["total_left_ms"] <= hour_ms, inherited_read["total_left_ms"]), (True, 0))
+
+    same(worker.settle("Complete", parent_ref)[0], "OK")
+    assert worker.do("TaskJournal", **lease(named))["total_left_ms"] > hour_ms
+
+
+@rule("18.10")
+def a_read_tells_the_terms_of_this_lease(w, c):
+    terms = "silence_ms extend_moves_lease"
+    c.put(heartbeat_ms=900_000)
     worker = w.client(features=STEPS4).work()
     ref, read = take(worker)
     c.do("QueueSet", "t", settings={"renew": 1, "lease_ms": 600_000})
-    same((read["extend_moves_lease"], worker.do("TaskJournal", **lease(ref))["extend_moves_lease"]), (False, False))
+    for reply in read, worker.do("TaskJournal", **lease(ref)):
+        same(pick(reply, terms), (900_000, False))
 
     worker.settle("Release", ref)
-    same(take(worker)[1]["extend_moves_lease"], True)
+    same(pick(take(worker)[1], terms), (600_000, True))
 
-    # So does the read that begins a task's steps.
+    # The read that begins a task's steps is answered later than the others.
     c.put()
-    same(take(worker)[1]["extend_moves_lease"], True)
+    same(pick(take(worker)[1], terms), (600_000, True))
 
 
 @rule("18.2")

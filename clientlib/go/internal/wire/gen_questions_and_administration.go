@@ -769,6 +769,7 @@ type Reply struct {
 	HandBacks        uint8
 	PassStep         string
 	TotalLeftMs      uint64
+	SilenceMs        uint64
 	ExtendMovesLease bool
 }
 
@@ -778,6 +779,7 @@ func (m *Reply) visit(c *codec) {
 	integer(c, 11, &m.Asked, 8, 0)
 	integer(c, 12, &m.HistoryFromMs, 8, 0)
 	integer(c, 20, &m.TotalLeftMs, 8, 0)
+	integer(c, 21, &m.SilenceMs, 8, 0)
 	text(c, 1, &m.Text, optional)
 	tables(c, 4, &m.Tasks, optional)
 	tables(c, 5, &m.Queues, optional)
@@ -794,5 +796,5 @@ func (m *Reply) visit(c *codec) {
 	boolean(c, 13, &m.CutOff)
 	boolean(c, 17, &m.CutOffForMarkers)
 	integer(c, 18, &m.HandBacks, 1, 0)
-	boolean(c, 21, &m.ExtendMovesLease)
+	boolean(c, 22, &m.ExtendMovesLease)
 }

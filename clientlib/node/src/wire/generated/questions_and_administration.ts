@@ -727,6 +727,7 @@ export interface Reply {
   handBacks: number;
   passStep: string;
   totalLeftMs: number;
+  silenceMs: number;
   extendMovesLease: boolean;
 }
 export type ReplyInit = fb.Init<Reply, never, {
@@ -759,5 +760,6 @@ export const Reply = new fb.Table<Reply, ReplyInit>("Reply", [
   fb.scalar("handBacks", fb.u8, 0),
   fb.optional("passStep", fb.text),
   fb.scalar("totalLeftMs", fb.u64Number, 0),
+  fb.scalar("silenceMs", fb.u64Number, 0),
   fb.scalar("extendMovesLease", fb.bool, false),
 ]);
