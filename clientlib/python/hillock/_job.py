@@ -64,12 +64,12 @@ class Job:
     at_most_once = 0  # 0, 1 or ONCE_BY_WORKER
     has_one_attempt = False  # it is the last attempt, and would be even if no other had failed
     execution_ms = 0
-    close_ms = 0  # its total timeout, from the submission
     code_version = 0  # of the function that runs it
 
     # What its handler has done so far.
     running: asyncio.Task[Any] | None = None  # to cancel. A thread cannot be cancelled, so then there is none
     times_out_at = math.inf  # as `monotonic`. The broker's clock for it has begun a little earlier
+    extended_until = -math.inf  # the same for its last extension, which can also be that of a lease
     is_overdue = False  # it was stopped by its time limit
     handler_ended = False  # stays false while a cancelled handler cleans up, although the worker has reported the task
     yielded = 0
@@ -121,8 +121,9 @@ class Job:
     def move_timeout(self, limit_ms: int) -> None:
         """As `extend`, for the process that runs the handler."""
         limit_ms = min(limit_ms, 0xFFFFFFFF)
+        self.extended_until = monotonic() + limit_ms / 1000
         if self.execution_ms and limit_ms:
-            self.times_out_at = monotonic() + limit_ms / 1000
+            self.times_out_at = self.extended_until
         self.extend(limit_ms)
 
     def save(self, sink: File) -> None:

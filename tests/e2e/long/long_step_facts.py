@@ -4,7 +4,6 @@ Usage: run.py long_step_facts BUILD_DIR [TEST...]. Most tests play the worker th
 
 import pathlib
 import signal
-import threading
 import unittest.mock
 import urllib.parse
 
@@ -17,7 +16,7 @@ from rules_admin import VERBS, Realm
 from step_entries import step_entry
 from step_requests import COMPENSATION, STEPS3, STEPS4, UNCANCELLABLE, ask_with_payload, journal, lease, record, send, suspend
 from step_support import DAY, new_app
-from step_threads import refund_beside_an_idle_thread
+from step_threads import endless_patience, refund_beside_an_idle_thread
 
 CHARGE, UNLOCK = step_entry("Run", "charge", b"1"), step_entry("Run", "unlock", payload=UNCANCELLABLE)
 NEEDS_UPGRADE = "needs version 0.7.0 on every node"
@@ -310,26 +309,17 @@ def an_older_broker_gets_neither_fact(scratch: pathlib.Path) -> None:
     hillock.close()
 
 
-def a_cancellation_spares_the_limits_that_an_older_broker_does_not_tell(scratch: pathlib.Path) -> None:
+def a_cancellation_does_not_wait_within_limits_that_an_older_broker_does_not_tell(scratch: pathlib.Path) -> None:
     with released_broker():
         broker = Broker(scratch / "data", heartbeat="10s")
 
-    began, ended = threading.Event(), threading.Event()
-    with new_app(broker.url) as app, unittest.mock.patch("hillock._steps._waiting.PATIENCE_MAX", DAY):
+    with new_app(broker.url) as app:
         @app.register(max_attempts=1)
-        def order(ctx: hillock.Context, hangs: bool) -> str:
-            refund = (lambda: (began.set(), ended.wait())) if hangs else (lambda: "refunded")
-            return refund_beside_an_idle_thread(ctx, order.task(ctx.task).cancel, refund)
+        def order(ctx: hillock.Context) -> str:
+            return refund_beside_an_idle_thread(ctx, order.task(ctx.task).cancel, lambda: "refunded")
 
-        broker.run("queue", "create", order.service, "--renew", "task", "--lease", "5s")
-        try:
-            with app:
-                equal(order.options(total_timeout=DAY).submit(False).result(WAIT_S), "refunded", "the result")
-                with raises("TIMEOUT", "the lease expired"):
-                    order.options(attempt_timeout=4 * WAIT_S).submit(True).result(WAIT_S)
-                equal(began.is_set(), True, "the refund that hangs has begun")
-        finally:
-            ended.set()
+        with app, endless_patience():
+            equal(order.options(total_timeout=DAY).submit().result(WAIT_S), "refunded", "the result")
 
 
 main([a_run_is_withheld_from_older_workers, a_run_that_began_without_a_version_has_0,
@@ -339,4 +329,4 @@ main([a_run_is_withheld_from_older_workers, a_run_that_began_without_a_version_h
       a_pass_ends_when_newer_code_suspends_the_task,
       an_orderly_delivery_neither_sets_nor_clears_the_cut_off, only_the_use_of_a_fact_closes_the_way_back,
       a_cluster_refuses_both_facts_until_its_last_node_is_upgraded, an_older_broker_gets_neither_fact,
-      a_cancellation_spares_the_limits_that_an_older_broker_does_not_tell])
+      a_cancellation_does_not_wait_within_limits_that_an_older_broker_does_not_tell])

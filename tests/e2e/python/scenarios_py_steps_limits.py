@@ -8,10 +8,10 @@ import threading
 import time
 from unittest import mock
 
-from broker import WAIT_S, equal, main
+from broker import WAIT_S, Broker, equal, main
 from package import hillock, raises
 from step_support import DAY, on_both, on_broker
-from step_threads import SLOW, after, in_pool, payments, refund_beside_an_idle_thread
+from step_threads import SLOW, after, endless_patience, in_pool, payments, refund_beside_an_idle_thread
 
 Context = hillock.Context
 
@@ -81,7 +81,7 @@ def the_wait_for_an_idle_thread_keeps_a_task_with_a_heartbeat_alive(app):
 
 @on_both
 def the_wait_for_an_idle_thread_shrinks_with_what_is_left_of_the_total_timeout(app):
-    """The share and the patience are larger than usual, so that a wait for that part of the whole limit would outlast the task."""
+    """The share is larger than usual, so that a wait for that part of the whole limit would outlast the task."""
     total, spent = 32, 17
 
     @app.register(concurrency=4, max_attempts=1)
@@ -94,11 +94,63 @@ def the_wait_for_an_idle_thread_shrinks_with_what_is_left_of_the_total_timeout(a
         time.sleep(spent * (where == "between steps"))
         return refund_beside_an_idle_thread(ctx, order.task(ctx.task).cancel, lambda: "refunded")
 
-    with app, mock.patch.multiple("hillock._steps._waiting", SMALL_SHARE=0.5, PATIENCE_MAX=total):
+    with app, endless_patience(), mock.patch("hillock._steps._time_limits.SMALL_SHARE", 0.5):
         limited = order.options(total_timeout=total)
         tasks = {where: limited.submit(where) for where in ("first step", "earlier round", "between steps")}
         tasks["delay"] = order.options(total_timeout=total, delay=spent).submit("delay")
         equal(final_states(tasks), dict.fromkeys(tasks, "done"), "the states, by where the time was spent")
+
+
+@on_both
+def the_wait_for_an_idle_thread_fits_into_the_total_timeout_of_a_parent(app):
+    @app.register(max_attempts=1)
+    def order(ctx: Context):
+        return refund_beside_an_idle_thread(ctx, order.task(ctx.task).cancel, lambda: "refunded")
+
+    @app.register(max_attempts=1)
+    def checkout(ctx: Context):
+        return ctx.step.wait("ordered", [ctx.step.submit("order", order)])
+
+    with app, endless_patience():
+        equal(checkout.options(total_timeout=WAIT_S).submit().result(WAIT_S), ["refunded"], "the result")
+
+
+@on_broker
+def the_wait_for_an_idle_thread_fits_into_a_lease_that_the_handler_has_extended(app, broker):
+    @app.register(max_attempts=1)
+    def order(ctx: Context):
+        ctx.extend(WAIT_S)
+        return refund_beside_an_idle_thread(ctx, order.task(ctx.task).cancel, lambda: (time.sleep(6), "refunded")[1])
+
+    broker.run("queue", "create", order.service, "--renew", "task", "--lease", "3s")
+    with app, endless_patience():
+        equal(order.submit().result(WAIT_S), "refunded", "the result")
+
+
+@on_both
+def the_wait_for_an_idle_thread_fits_into_a_heartbeat_that_is_too_short_to_renew(app):
+    @app.register(max_attempts=1)
+    def order(ctx: Context):
+        return refund_beside_an_idle_thread(ctx, order.task(ctx.task).cancel, lambda: "refunded")
+    with app, endless_patience(), mock.patch("hillock._steps._time_limits.SILENCE_MIN", WAIT_S):
+        equal(order.options(heartbeat=WAIT_S / 2).submit().result(WAIT_S), "refunded", "the result")
+
+
+def the_wait_for_an_idle_thread_ends_when_the_worker_stops(scratch):
+    broker, cancelled = Broker(scratch / "data", heartbeat="10s"), threading.Event()
+    app = hillock.App("s", broker.url, grace=WAIT_S)
+
+    @app.register
+    def order(ctx: Context):
+        return refund_beside_an_idle_thread(ctx, lambda: (order.task(ctx.task).cancel(), cancelled.set()), lambda: "refunded")
+
+    try:
+        with endless_patience(), app:
+            task = order.options(at_most_once=True).submit()
+            equal(cancelled.wait(WAIT_S), True, "the cancellation")
+        equal(task.result(WAIT_S), "refunded", "the result")
+    finally:
+        hillock.close()
 
 
 @on_broker
@@ -161,7 +213,7 @@ def steps_that_keep_interrupting_the_wait_for_a_thread_do_not_lift_the_time_limi
         threading.Thread(target=keep_lock).start()
         return refund_beside_an_idle_thread(ctx, order.task(ctx.task).cancel, ended.wait)
     try:
-        with app, mock.patch("hillock._steps._waiting.EXTRA_TIME_MAX", SLOW), raises("TIMEOUT", "the attempt exceeded"):
+        with app, mock.patch("hillock._steps._time_limits.EXTRA_TIME_MAX", SLOW), raises("TIMEOUT", "the attempt exceeded"):
             order.submit().result(WAIT_S)
     finally:
         ended.set()
@@ -170,6 +222,9 @@ def steps_that_keep_interrupting_the_wait_for_a_thread_do_not_lift_the_time_limi
 main([the_wait_for_an_idle_thread_stays_within_the_time_limit, the_wait_for_an_idle_thread_leaves_a_refund_its_time,
       the_wait_for_an_idle_thread_keeps_a_task_with_a_heartbeat_alive,
       the_wait_for_an_idle_thread_shrinks_with_what_is_left_of_the_total_timeout,
+      the_wait_for_an_idle_thread_fits_into_the_total_timeout_of_a_parent,
+      the_wait_for_an_idle_thread_fits_into_a_lease_that_the_handler_has_extended,
+      the_wait_for_an_idle_thread_fits_into_a_heartbeat_that_is_too_short_to_renew, the_wait_for_an_idle_thread_ends_when_the_worker_stops,
       a_refund_that_hangs_after_the_wait_for_an_idle_thread_ends_at_its_limit_or_its_lease,
       a_short_time_limit_that_the_handler_has_extended_does_not_shorten_the_wait_for_a_thread,
       steps_that_keep_interrupting_the_wait_for_a_thread_do_not_lift_the_time_limit])

@@ -4,8 +4,10 @@ import contextlib
 import threading
 import time
 from concurrent.futures import ThreadPoolExecutor
+from unittest import mock
 
 from package import hillock
+from step_support import DAY
 
 SLOW = 1.0  # seconds; much longer than the patience for a branch that nothing shows
 
@@ -28,6 +30,11 @@ def payments(ctx, paid, label):
         with contextlib.suppress(hillock.Cancelled):
             ctx.step.run(name, lambda: paid.append(label))
     return lambda: pay("quick"), lambda: pay("slow")
+
+
+def endless_patience():
+    """Then only a time limit ends a cancellation's wait for an idle thread."""
+    return mock.patch("hillock._steps._waiting.PATIENCE_MAX", DAY)
 
 
 def refund_beside_an_idle_thread(ctx, cancel, refund):

@@ -18,6 +18,7 @@ if TYPE_CHECKING:
 
 CODES, STATES = ENUMS["ErrorCode"], ENUMS["TaskState"]
 SETTINGS = ("expires_ms", "heartbeat_ms", "retention_ms", "redelivery")
+PARENTS_MAX = 16  # whose total timeouts a broker looks at
 
 
 class Times:
@@ -67,9 +68,13 @@ class Times:
         task.at_end.append(lambda: self.ended(task, queue))
 
     def total_left_ms(self, task: Task) -> int:
-        """0 if the task has no total timeout."""
-        timer = self.timers.get((task.id, "close"))
-        return max(int((timer.when() - background().time()) * 1000), 1) if timer else 0
+        """Until the first total timeout of the task and its open parents, or 0 if none has one."""
+        family = [task]
+        while len(family) <= PARENTS_MAX and family[-1].known_as and (parent := family[-1].parent) and not parent.outcome:
+            family.append(parent)
+
+        ends = [timer.when() for member in family if (timer := self.timers.get((member.id, "close")))]
+        return max(int((min(ends) - background().time()) * 1000), 1) if ends else 0
 
     def holds(self, task: Task) -> bool:
         """True if a task that is ready must wait for an earlier one with its ordering key."""

@@ -32,7 +32,7 @@ BATCH_MAX = 64  # 512 bytes of tickets, which every POSIX system writes atomical
 # The fields of a Job that a child gets. The common ones are immutable and the same for most jobs, so both sides cache them.
 OWN_FIELDS = "task", "trace", "headers", "payload", "blob", "flow_key", "ref", "after", "key"
 COMMON_FIELDS = ("attempt", "type", "principal", "kind", "last_attempt", "at_most_once", "priority", "queue", "is_delayed",
-                 "cancel_running", "session", "has_one_attempt", "execution_ms", "close_ms", "cancelled", "code_version")
+                 "cancel_running", "session", "has_one_attempt", "execution_ms", "cancelled", "code_version")
 _own_of = operator.attrgetter(*OWN_FIELDS)
 _common_of = operator.attrgetter(*COMMON_FIELDS)
 PackedJob = tuple[bytes, tuple[Any, ...], Sequence[Any]]  # the common fields, its own fields, and the packed members of a batch

@@ -14,7 +14,6 @@ from collections.abc import Awaitable, Callable, Iterable
 from typing import TYPE_CHECKING
 
 from .._loop import T, block, runs_on
-from .._loops._clock import monotonic
 from .._net._link import log
 from .._net._wire import ENUMS, Table
 from .._producer._flow import has_steps2, has_steps4
@@ -24,6 +23,7 @@ from ..errors import Cancelled, Error, Permanent, blamed, error_of, final
 from ._cancellation import Cancellation
 from ._entries import COMPENSATION, UNCANCELLABLE, Entry, unpack
 from ._journal import Journal
+from ._time_limits import TimeLimits
 from ._unreached import MARKER, Unreached, Verdict
 
 if TYPE_CHECKING:
@@ -52,6 +52,7 @@ class Lease:
         self.journal = Journal()
         self.cancellation = Cancellation(self.journal)
         self.unreached = Unreached(self.journal)
+        self.time_limits = TimeLimits(job)
         self.compensations: set[str] = set()  # the steps whose entries get the mark
         self.uncancellable: set[str] = set()  # the same for that flag
         self.unstored_attempts = 0  # of the Runs and Children that this delivery has started
@@ -59,8 +60,6 @@ class Lease:
         self.has_stored_step = False  # other than a version marker
         self.cursor = self.announced = 0  # the number of the next entry to read; the arrivals that the broker has counted
         self.replied_at = 0.0  # the loop time of the last reply that has counted them
-        self.expires_at = math.inf  # the total timeout, as `monotonic`
-        self.extend_may_move_lease = False
         self.loaded = self.warned = self.over = False
         self.error: Error | None = None
         self.called: dict[str, str] = {}  # the kinds of the Run and Child steps that were called since the last failure was stored
@@ -160,7 +159,7 @@ class Lease:
                 while ask or self.is_behind():
                     reply = await self.request(name, "TaskJournal", cursor=self.cursor)
                     self.take_page(b"".join(page["bytes"] for page in reply["specs"]))
-                    self.take_limits(reply)
+                    self.time_limits.take(reply, self.has_steps4())
                     if not self.loaded:
                         self.take_first_reply(reply)
                     ask = bool(reply["next"])
@@ -177,15 +176,6 @@ class Lease:
         self.cancellation.first_read = self.journal.added
         self.code_version, self.unreached.pass_step = reply["code_version"], reply["pass_step"]
         self.unreached.hand_backs = reply["hand_backs"] if self.has_steps4() else min(self.job.attempt - 1, HAND_BACKS_MAX)
-
-    def take_limits(self, reply: Table) -> None:
-        """A broker before version 0.7.0 does not tell them, so the worst case counts."""
-        if self.has_steps4():
-            self.expires_at = monotonic() + (reply["total_left_ms"] / 1000 or math.inf)
-            self.extend_may_move_lease = reply["extend_moves_lease"]
-        else:
-            self.expires_at = monotonic() if self.job.close_ms else math.inf
-            self.extend_may_move_lease = True
 
     def take_page(self, page: bytes) -> None:
         arrivals, now = self.journal.arrivals, self.link.loop.time()

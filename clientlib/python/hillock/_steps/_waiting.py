@@ -38,8 +38,6 @@ PATIENCE, PATIENCE_MAX = 0.25, 8.0  # the same if a branch may be on its way to 
 BUSY_BEFORE_STOP = 300.0  # seconds for which a busy branch can still reach a step whose absence would stop the task
 WARN_AFTER = 30.0  # seconds for which a busy branch has kept the task in the worker
 MARGIN = 2 * POLL  # seconds of the attempt's time limit that a wait on suspicion leaves unused
-EXTRA_TIME_MAX = 30.0  # seconds that such waits add to that limit in one delivery, so that it still ends a handler that hangs
-SMALL_SHARE = 0.05  # of a time limit; such a wait may take that much without giving it back
 DAY = 86400.0
 
 
@@ -79,8 +77,6 @@ class Waiting:
         self.passed_markers: set[str] = set()  # those that old code has passed
         self.is_dry_run = False  # a test replays a saved journal, so nothing may run or be stored
         self.patience = self.within_time_limit(PATIENCE_MAX)  # seconds for which other branches can still delay held errors
-        self.extra_time = 0.0  # seconds by which waits on suspicion have moved the attempt's time limit
-        self.extra_time_given_at = -math.inf  # as `monotonic`
         self.warned = False
         self.has_overlap = False  # two steps have been active at once
         self.may_wait_long: bool | None = None  # before a hand-back; None until a step waits for a marker
@@ -385,9 +381,9 @@ class Waiting:
         is_wary = finding.may_hide_work and self.must_be_wary()
         lacks_notes = finding.state == UNTRACKED and self.job.predates_tracking
         if is_wary or lacks_notes:
-            self.give_time_back(quiet)
+            self.lease.time_limits.give_back(quiet, PATIENCE_MAX)
 
-        if is_wary and quiet < self.wary_patience() and self.has_time_for(quiet):
+        if is_wary and quiet < min(PATIENCE_MAX, self.lease.time_limits.longest_wait()) and self.has_time_for(quiet):
             return
 
         if finding.state != IDLE:
@@ -397,28 +393,6 @@ class Waiting:
             self.patience -= 0 if self.cancellation.holds_results() else needed
         self.cancellation.release(finding.queued)
         self.wake_all()
-
-    def may_move_time_limit(self) -> bool:
-        """A lease that moved to the attempt's end would keep a compensation that hangs from its retry."""
-        return not self.lease.extend_may_move_lease and self.extra_time < EXTRA_TIME_MAX
-
-    def wary_patience(self) -> float:
-        """The wait must be short beside each limit that it cannot move. Nothing can move the total timeout."""
-        fixed_limit = min(self.lease.expires_at, math.inf if self.may_move_time_limit() else self.job.times_out_at)
-        return min(PATIENCE_MAX, SMALL_SHARE * (fixed_limit - monotonic()))
-
-    def give_time_back(self, quiet: float) -> None:
-        """Moves the attempt's time limit by the time of a wait on suspicion. Otherwise a compensation that fits into the limit could time
-        out, and be repeated, in every attempt. A limit stays if the whole wait is only a small share of it."""
-        now = monotonic()
-        waited = min(quiet, now - self.extra_time_given_at)
-        time_left = self.job.times_out_at - now
-        is_limit_near = 0 < SMALL_SHARE * time_left < PATIENCE_MAX
-
-        if is_limit_near and self.may_move_time_limit():
-            self.job.move_timeout(math.ceil((time_left + waited) * 1000))
-            self.extra_time += waited
-            self.extra_time_given_at = now
 
     def suspend_if_idle(self, quiet: float, finding: Finding) -> None:
         """If the handler may have more to do, the task is delivered again after a pause that doubles, and then gets more time."""

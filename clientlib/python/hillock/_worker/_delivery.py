@@ -144,8 +144,6 @@ class Delivery(Job):
             self.default_deadline = frame.get("default_deadline", False)
 
         self.execution_ms = head.get("execution_ms", 0)
-        if head.get("close_ms"):
-            self.close_ms = head["close_ms"]
         self.at_most_once = frame.get("once") or head.get("redelivery") == 1
         if head.get("max_attempts"):
             self.max_attempts = head["max_attempts"]
