@@ -1000,7 +1000,7 @@ static inline bool reply_equal(const struct msg_reply *a, const struct msg_reply
 		a->cut_off_for_markers == b->cut_off_for_markers &&
 		a->hand_backs == b->hand_backs &&
 		span_eq(a->pass_step, b->pass_step) &&
-		a->total_left_ms == b->total_left_ms &&
+		a->fixed_left_ms == b->fixed_left_ms &&
 		a->silence_ms == b->silence_ms &&
 		a->extend_moves_lease == b->extend_moves_lease;
 	for (uint32_t i = 0; same && a->meta.data && b->meta.data && i < a->task_count; i++) {

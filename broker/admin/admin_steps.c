@@ -79,14 +79,14 @@ static void begin_applied(struct shard *s, struct pending *p, const struct appli
 
 	const uint32_t code_version = steps_code_version(s->tasks, p->asked);
 	const struct steps_time_limits limits = steps_time_limits(s->tasks, p->asked, s->clock.wall_ms);
-	const bool has_more_to_tell = code_version > 0 || limits.total_left_ms > 0 || limits.silence_ms > 0;
+	const bool has_more_to_tell = code_version > 0 || limits.fixed_left_ms > 0 || limits.silence_ms > 0;
 	if (!has_more_to_tell) {
 		reply_applied(p, applied, false);
 		return;
 	}
 
 	s->answer.kind = FRAME_REPLY;
-	s->answer.reply = (struct msg_reply){ .count = applied->affected, .code_version = code_version, .total_left_ms = limits.total_left_ms,
+	s->answer.reply = (struct msg_reply){ .count = applied->affected, .code_version = code_version, .fixed_left_ms = limits.fixed_left_ms,
 					      .silence_ms = limits.silence_ms, .extend_moves_lease = limits.extend_moves_lease };
 	msg_encode(conn_out(p->conn), &s->answer, p->correlation, NULL, 0);
 	conn_touch(p->conn);
@@ -313,7 +313,7 @@ static void reply_page(struct steps_request *r, struct span page, uint32_t arriv
 	r->s->answer.reply = (struct msg_reply){ .count = arrivals, .next = next, .specs = &page, .spec_count = page.len > 0,
 						 .code_version = steps_code_version(r->s->tasks, r->task), .cut_off = r->delivery.cut_off,
 						 .cut_off_for_markers = r->delivery.cut_off_for_markers, .hand_backs = r->delivery.hand_backs,
-						 .pass_step = r->delivery.pass_step, .total_left_ms = r->limits.total_left_ms,
+						 .pass_step = r->delivery.pass_step, .fixed_left_ms = r->limits.fixed_left_ms,
 						 .silence_ms = r->limits.silence_ms, .extend_moves_lease = r->limits.extend_moves_lease };
 	msg_encode(conn_out(r->c), &r->s->answer, r->correlation, NULL, 0);
 	conn_touch(r->c);

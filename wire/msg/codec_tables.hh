@@ -1702,7 +1702,7 @@ static inline void read_reply(const hw::Reply *table, struct msg_reply *out)
 	out->cut_off_for_markers = table->cut_off_for_markers();
 	out->hand_backs = table->hand_backs();
 	out->pass_step = text_of(table->pass_step());
-	out->total_left_ms = table->total_left_ms();
+	out->fixed_left_ms = table->fixed_left_ms();
 	out->silence_ms = table->silence_ms();
 	out->extend_moves_lease = table->extend_moves_lease();
 }
@@ -1721,6 +1721,6 @@ static inline fb::Offset<hw::Reply> write_reply(builder &b, const struct msg_rep
 	const auto pass_step_offset = put_text(b, in->pass_step);
 	return hw::CreateReply(b, in->code, text_offset, in->count, in->next, tasks_offset, queues_offset, workers_offset, stats_offset,
 		specs_offset, topics_offset, in->retry_after_ms, in->asked, in->history_from_ms, in->cut_off, reason_offset, subject_offset,
-		in->code_version, in->cut_off_for_markers, in->hand_backs, pass_step_offset, in->total_left_ms, in->silence_ms,
+		in->code_version, in->cut_off_for_markers, in->hand_backs, pass_step_offset, in->fixed_left_ms, in->silence_ms,
 		in->extend_moves_lease);
 }

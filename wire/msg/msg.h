@@ -246,7 +246,7 @@ struct stat_item { struct span name; double value; };
 struct msg_reply {
 	uint16_t code; struct span text; uint64_t count, next, asked, history_from_ms; uint32_t retry_after_ms; bool cut_off;
 	bool cut_off_for_markers; uint8_t hand_backs; uint32_t code_version; struct span pass_step;
-	uint64_t total_left_ms, silence_ms; bool extend_moves_lease;
+	uint64_t fixed_left_ms, silence_ms; bool extend_moves_lease;
 	/* Encoding: arrays owned by the caller. Decoding: counts only; read items with msg_reply_*. */
 	const struct task_info *tasks; uint32_t task_count;
 	const struct queue_info *queues; uint32_t queue_count;

@@ -129,6 +129,11 @@ static struct deadline attempt_deadline(const struct hot *h)
 	return earliest;
 }
 
+uint64_t lease_attempt_ends_ms(const struct hot *h)
+{
+	return attempt_deadline(h).at_ms;
+}
+
 static struct deadline next_deadline(const struct hot *h)
 {
 	const struct life *l = h->life;

@@ -79,6 +79,7 @@ void lease_warn_again(struct tasks *t, struct hot *h);
 /* When the broker cancels the task, if its worker has not confirmed the cancellation. The caller then sets the timer. */
 void lease_set_cancel_deadline(struct hot *h, uint64_t deadline_ms);
 
+uint64_t lease_attempt_ends_ms(const struct hot *h); /* of a started task, unless its worker reports or extends it; or NEVER */
 uint64_t lease_next_timer(const struct hot *h); /* its next warning or deadline, or NEVER */
 /* Returns true if the attempt is over, with its outcome. Otherwise the worker was warned or is being asked, or the lease was revoked. */
 bool lease_timer_fired(struct tasks *t, struct hot *h, uint64_t now_ms, struct outcome *outcome);

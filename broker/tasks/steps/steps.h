@@ -29,7 +29,7 @@ bool steps_unapplied(const struct tasks *t, uint64_t task);
 
 /* What a worker's library needs to fit its own waits into the time limits of its task. The fields are those of the reply to TaskJournal. */
 struct steps_time_limits {
-	uint64_t total_left_ms, silence_ms;
+	uint64_t fixed_left_ms, silence_ms;
 	bool extend_moves_lease;
 };
 struct steps_time_limits steps_time_limits(const struct tasks *t, uint64_t task, uint64_t now_ms); /* all 0 if the task has ended */

@@ -19,7 +19,7 @@ const SPECS = {
 // A program may build a `Reply` itself, as in a test. So each field that its tables have gained since 0.6.0 is optional.
 type WithOptional<Table, Added extends keyof Table> = Omit<Table, Added> & Partial<Pick<Table, Added>>;
 type ReplyFields = WithOptional<wire.Reply,
-  "passStep" | "cutOffForMarkers" | "codeVersion" | "handBacks" | "totalLeftMs" | "silenceMs" | "extendMovesLease">;
+  "passStep" | "cutOffForMarkers" | "codeVersion" | "handBacks" | "fixedLeftMs" | "silenceMs" | "extendMovesLease">;
 type EntryRow = Omit<wire.WorkerEntry, "entry"> & { entry: WithOptional<wire.Entry, "codeVersion" | "tasksOnly"> | undefined };
 type SpecRow<Spec> = Spec extends wire.MemberInfo ? WithOptional<wire.MemberInfo, "cordoned">
   : Spec extends wire.WorkerShow ? Omit<wire.WorkerShow, "entries"> & { entries: EntryRow[] } : Spec;

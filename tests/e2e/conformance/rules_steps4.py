@@ -1,5 +1,7 @@
 """What feature bit 27 adds to steps: versions of code, start notes, hand-backs, orderly ends, uncancellable steps and passes."""
 
+import itertools
+
 from rules import code, pick, rule, same, specs
 from step_entries import step_entry
 from step_requests import STEPS3, STEPS4, UNCANCELLABLE, journal, lease, record, suspend
@@ -62,26 +64,27 @@ def a_read_tells_what_is_left_of_the_total_timeout(w, c):
     task, worker = c.put(close_ms=hour_ms, delay_ms=200), w.client(features=STEPS4).work()
     ref, read = take(worker)
     for reply in read, worker.do("TaskJournal", **lease(ref)):
-        assert hour_ms / 2 < reply["total_left_ms"] <= hour_ms - 200, reply["total_left_ms"]
+        assert hour_ms / 2 < reply["fixed_left_ms"] <= hour_ms - 200, reply["fixed_left_ms"]
 
     # A retry by hand lifts the limit.
     same(worker.settle("Reject", ref)[0], "OK")
     c.do("TaskRetry", tasks=[task])
-    same(take(worker)[1]["total_left_ms"], 0)
+    same(take(worker)[1]["fixed_left_ms"], 0)
 
 
 @rule("18.10")
-def a_read_tells_the_total_timeout_of_an_open_parent(w, c):
+def a_read_tells_the_limits_of_an_open_parent(w, c):
     hour_ms = 3_600_000
-    parent, worker = c.put(close_ms=hour_ms), w.client(features=STEPS4).work()
-    parent_ref, _ = take(worker)
-    worker.put(parent=parent, close_ms=9 * hour_ms)
-    worker.put(inherited_parent=parent)
-    (named, read), (_, inherited_read) = take(worker), take(worker)
-    same((hour_ms / 2 < read["total_left_ms"] <= hour_ms, inherited_read["total_left_ms"]), (True, 0))
+    worker = w.client(features=STEPS4).work()
+    for limit, link in itertools.product(("close_ms", "execution_ms", "heartbeat_ms"), ("parent", "inherited_parent")):
+        parent = c.put(**{limit: hour_ms})
+        parent_ref, _ = take(worker)
+        worker.put(close_ms=9 * hour_ms, **{link: parent})
+        ref, read = take(worker)
+        assert hour_ms / 2 < read["fixed_left_ms"] <= hour_ms, (limit, link, read["fixed_left_ms"])
 
-    same(worker.settle("Complete", parent_ref)[0], "OK")
-    assert worker.do("TaskJournal", **lease(named))["total_left_ms"] > hour_ms
+        same(worker.settle("Complete", parent_ref)[0], "OK")
+        assert worker.do("TaskJournal", **lease(ref))["fixed_left_ms"] > hour_ms, (limit, link)
 
 
 @rule("18.10")

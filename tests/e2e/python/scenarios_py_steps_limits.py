@@ -102,17 +102,52 @@ def the_wait_for_an_idle_thread_shrinks_with_what_is_left_of_the_total_timeout(a
 
 
 @on_both
-def the_wait_for_an_idle_thread_fits_into_the_total_timeout_of_a_parent(app):
-    @app.register(max_attempts=1)
+def the_wait_for_an_idle_thread_fits_into_the_limits_of_a_parent(app):
+    @app.register(concurrency=4, max_attempts=1)
     def order(ctx: Context):
         return refund_beside_an_idle_thread(ctx, order.task(ctx.task).cancel, lambda: "refunded")
 
     @app.register(max_attempts=1)
-    def checkout(ctx: Context):
-        return ctx.step.wait("ordered", [ctx.step.submit("order", order)])
+    def suspends(ctx: Context):
+        ctx.step.wait("ordered", [ctx.step.submit("order", order)])
+
+    @app.register(concurrency=3, max_attempts=1)
+    def blocks():
+        order.submit().result()
 
     with app, endless_patience():
-        equal(checkout.options(total_timeout=WAIT_S).submit().result(WAIT_S), ["refunded"], "the result")
+        tasks = {limit: blocks.options(**{limit: WAIT_S}).submit() for limit in ("total_timeout", "attempt_timeout", "heartbeat")}
+        tasks["suspended"] = suspends.options(total_timeout=WAIT_S).submit()
+        equal(final_states(tasks), dict.fromkeys(tasks, "done"), "the states of the parents")
+
+
+@on_broker
+def threads_that_keep_arriving_do_not_put_the_cancellation_off_for_ever(app, _):
+    @app.register(max_attempts=1)
+    def payout(ctx: Context):
+        is_cancelled = threading.Event()
+
+        def pay(name):
+            try:
+                ctx.step.run(name, int)
+            except hillock.Cancelled:
+                is_cancelled.set()
+
+        ctx.step.run("cancel", payout.task(ctx.task).cancel)
+        threads = []
+        while not is_cancelled.wait(SLOW):
+            threads.append(threading.Thread(target=pay, args=[f"pay-{len(threads)}"]))
+            threads[-1].start()
+            time.sleep(SLOW / 10)
+        for thread in threads:
+            thread.join()
+        return "stopped"
+
+    with app:
+        with mock.patch("hillock._steps._time_limits.WAIT_MAX", DAY):
+            equal(payout.options(total_timeout=WAIT_S * 1.5).submit().result(WAIT_S), "stopped", "the result under a total timeout")
+        with mock.patch("hillock._steps._time_limits.WAIT_MAX", 3 * SLOW):
+            equal(payout.submit().result(WAIT_S), "stopped", "the result without a limit")
 
 
 @on_broker
@@ -213,7 +248,7 @@ def steps_that_keep_interrupting_the_wait_for_a_thread_do_not_lift_the_time_limi
         threading.Thread(target=keep_lock).start()
         return refund_beside_an_idle_thread(ctx, order.task(ctx.task).cancel, ended.wait)
     try:
-        with app, mock.patch("hillock._steps._time_limits.EXTRA_TIME_MAX", SLOW), raises("TIMEOUT", "the attempt exceeded"):
+        with app, mock.patch("hillock._steps._time_limits.WAIT_MAX", SLOW), raises("TIMEOUT", "the attempt exceeded"):
             order.submit().result(WAIT_S)
     finally:
         ended.set()
@@ -222,7 +257,7 @@ def steps_that_keep_interrupting_the_wait_for_a_thread_do_not_lift_the_time_limi
 main([the_wait_for_an_idle_thread_stays_within_the_time_limit, the_wait_for_an_idle_thread_leaves_a_refund_its_time,
       the_wait_for_an_idle_thread_keeps_a_task_with_a_heartbeat_alive,
       the_wait_for_an_idle_thread_shrinks_with_what_is_left_of_the_total_timeout,
-      the_wait_for_an_idle_thread_fits_into_the_total_timeout_of_a_parent,
+      the_wait_for_an_idle_thread_fits_into_the_limits_of_a_parent, threads_that_keep_arriving_do_not_put_the_cancellation_off_for_ever,
       the_wait_for_an_idle_thread_fits_into_a_lease_that_the_handler_has_extended,
       the_wait_for_an_idle_thread_fits_into_a_heartbeat_that_is_too_short_to_renew, the_wait_for_an_idle_thread_ends_when_the_worker_stops,
       a_refund_that_hangs_after_the_wait_for_an_idle_thread_ends_at_its_limit_or_its_lease,

@@ -32,9 +32,11 @@ def payments(ctx, paid, label):
     return lambda: pay("quick"), lambda: pay("slow")
 
 
+@contextlib.contextmanager
 def endless_patience():
     """Then only a time limit ends a cancellation's wait for an idle thread."""
-    return mock.patch("hillock._steps._waiting.PATIENCE_MAX", DAY)
+    with mock.patch("hillock._steps._waiting.PATIENCE_MAX", DAY), mock.patch("hillock._steps._time_limits.WAIT_MAX", DAY):
+        yield
 
 
 def refund_beside_an_idle_thread(ctx, cancel, refund):

@@ -768,7 +768,7 @@ type Reply struct {
 	CutOffForMarkers bool
 	HandBacks        uint8
 	PassStep         string
-	TotalLeftMs      uint64
+	FixedLeftMs      uint64
 	SilenceMs        uint64
 	ExtendMovesLease bool
 }
@@ -778,7 +778,7 @@ func (m *Reply) visit(c *codec) {
 	integer(c, 3, &m.Next, 8, 0)
 	integer(c, 11, &m.Asked, 8, 0)
 	integer(c, 12, &m.HistoryFromMs, 8, 0)
-	integer(c, 20, &m.TotalLeftMs, 8, 0)
+	integer(c, 20, &m.FixedLeftMs, 8, 0)
 	integer(c, 21, &m.SilenceMs, 8, 0)
 	text(c, 1, &m.Text, optional)
 	tables(c, 4, &m.Tasks, optional)

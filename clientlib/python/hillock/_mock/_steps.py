@@ -110,7 +110,7 @@ class Journals:
         return {"cut_off": (follows_loss or journal.has_ended_orderly) and not journal.cancelled_again and not task.is_last_attempt,
                 "cut_off_for_markers": follows_loss and not journal.cancelled_again,
                 "hand_backs": journal.hand_backs, "pass_step": journal.passing[1] if journal.passing[0] == task.attempt else "",
-                "total_left_ms": self.broker.times.total_left_ms(task), "silence_ms": task.head["heartbeat_ms"]}
+                "fixed_left_ms": self.broker.times.fixed_left_ms(task), "silence_ms": task.head["heartbeat_ms"]}
 
     def note_orderly(self, task: Task) -> None:
         """The delivery has stored every attempt, so it neither sets nor clears the cut-off for markers."""

@@ -18,7 +18,7 @@ if TYPE_CHECKING:
 
 CODES, STATES = ENUMS["ErrorCode"], ENUMS["TaskState"]
 SETTINGS = ("expires_ms", "heartbeat_ms", "retention_ms", "redelivery")
-PARENTS_MAX = 16  # whose total timeouts a broker looks at
+PARENTS_MAX = 16  # whose limits a broker looks at
 
 
 class Times:
@@ -67,13 +67,14 @@ class Times:
             self.lines.setdefault((queue, head["order_key"]), collections.deque()).append(task)
         task.at_end.append(lambda: self.ended(task, queue))
 
-    def total_left_ms(self, task: Task) -> int:
-        """Until the first total timeout of the task and its open parents, or 0 if none has one."""
+    def fixed_left_ms(self, task: Task) -> int:
+        """Until the task's total timeout or a limit of an open parent, or 0 if there is none."""
         family = [task]
-        while len(family) <= PARENTS_MAX and family[-1].known_as and (parent := family[-1].parent) and not parent.outcome:
+        while len(family) <= PARENTS_MAX and (parent := family[-1].parent) and not parent.outcome:
             family.append(parent)
 
-        ends = [timer.when() for member in family if (timer := self.timers.get((member.id, "close")))]
+        limits = [(task.id, "close"), *((parent.id, name) for parent in family[1:] for name in ("close", "execution", "heartbeat"))]
+        ends = [self.timers[limit].when() for limit in limits if limit in self.timers]
         return max(int((min(ends) - background().time()) * 1000), 1) if ends else 0
 
     def holds(self, task: Task) -> bool:

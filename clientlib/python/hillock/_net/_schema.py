@@ -195,7 +195,7 @@ table FlowLimit { pattern:string; concurrency:int = -1; rate:int = -1; rate_peri
 table Reply { code:ushort; text:string; count:ulong; next:ulong; tasks:[TaskInfo]; queues:[QueueInfo];
   workers:[WorkerInfo]; stats:[Stat]; specs:[Spec]; topics:[TopicInfo]; retry_after_ms:uint; asked:ulong;
   history_from_ms:ulong; cut_off:bool; reason:string; subject:string; code_version:uint;
-  cut_off_for_markers:bool; hand_backs:ubyte; pass_step:string; total_left_ms:ulong; silence_ms:ulong;
+  cut_off_for_markers:bool; hand_backs:ubyte; pass_step:string; fixed_left_ms:ulong; silence_ms:ulong;
   extend_moves_lease:bool; }
 table Watch { watch:uint; service:string; where:string; once:bool; }
 table Unwatch { watch:uint; }

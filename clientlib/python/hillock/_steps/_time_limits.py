@@ -15,56 +15,56 @@ if TYPE_CHECKING:
     from .._job import Job
 
 SMALL_SHARE = 0.05
-EXTRA_TIME_MAX = 30.0  # seconds that such waits add to the attempt's limit in one delivery, so that it still ends a handler that hangs
+WAIT_MAX = 30.0  # seconds for all such waits of one delivery, so that threads that keep arriving do not put a cancellation off for ever
 SILENCE_MIN = 2.0  # seconds; the reads of the journal during a wait come often enough to renew a heartbeat or a lease of that length
 
 
 class TimeLimits:
+    """All its times are those of `monotonic`."""
+
     def __init__(self, job: Job) -> None:
         self.job = job
         self.are_known = False  # a broker before version 0.7.0 does not tell them
-        self.expires_at = math.inf  # the first total timeout of the task and its parents. All times are those of `monotonic`
+        self.fixed_at = math.inf  # the task's total timeout, or an earlier limit of a parent
         self.silence = math.inf  # seconds for which the broker may hear nothing of the task
         self.extend_moves_lease = False
-        self.extra_time = 0.0  # seconds by which the attempt's limit was moved
-        self.moved_at = -math.inf
+        self.waited = 0.0  # seconds, in this delivery
+        self.counted_at = -math.inf
 
     def take(self, reply: Table, has_limits: bool) -> None:
         """`reply` is that to a read of the journal."""
         self.are_known = has_limits
         if has_limits:
-            self.expires_at = monotonic() + (reply["total_left_ms"] / 1000 or math.inf)
+            self.fixed_at = monotonic() + (reply["fixed_left_ms"] / 1000 or math.inf)
             self.silence = reply["silence_ms"] / 1000 or math.inf
             self.extend_moves_lease = reply["extend_moves_lease"]
 
-    def may_move_attempt(self) -> bool:
-        """A lease that moved to the attempt's end would keep a compensation that hangs from its retry."""
-        return self.are_known and not self.extend_moves_lease and self.extra_time < EXTRA_TIME_MAX
+    def count_wait(self, quiet: float, quiet_max: float) -> None:
+        """Counts what is new of the `quiet` seconds, and moves the attempt's limit by as much.
 
-    def longest_wait(self) -> float:
-        """In seconds. A stopping worker does not wait, because its grace period is running."""
+        That limit stays if even `quiet_max` is only a small share of it. It also stays if the lease would move to the attempt's end, which
+        would keep a compensation that hangs from its retry."""
+        now = monotonic()
+        seconds = min(quiet, now - self.counted_at)
+        time_left = self.job.times_out_at - now
+        is_limit_near = 0 < SMALL_SHARE * time_left < quiet_max
+
+        if is_limit_near and self.are_known and not self.extend_moves_lease and self.waited < WAIT_MAX:
+            self.job.move_timeout(math.ceil((time_left + seconds) * 1000))
+        self.waited += seconds
+        self.counted_at = now
+
+    def may_wait(self) -> bool:
+        """A stopping worker may not, because its grace period is running."""
         if not self.are_known or self.job.is_leaving():
-            return 0
+            return False
 
         now = monotonic()
-        fixed_limits = [self.expires_at]
-        if not self.may_move_attempt():
+        fixed_limits = [self.fixed_at]
+        if self.extend_moves_lease:
             fixed_limits.append(self.job.times_out_at)
         if self.extend_moves_lease and self.job.extended_until > now:
             fixed_limits.append(self.job.extended_until)
         if self.silence < SILENCE_MIN:
             fixed_limits.append(now + self.silence)
-        return SMALL_SHARE * (min(fixed_limits) - now)
-
-    def give_back(self, seconds: float, whole_wait: float) -> None:
-        """Moves the attempt's limit by what is new of the `seconds` that the wait has taken. It stays if even the whole wait is only a
-        small share of it."""
-        now = monotonic()
-        time_left = self.job.times_out_at - now
-        is_limit_near = 0 < SMALL_SHARE * time_left < whole_wait
-
-        if is_limit_near and self.may_move_attempt():
-            waited = min(seconds, now - self.moved_at)
-            self.job.move_timeout(math.ceil((time_left + waited) * 1000))
-            self.extra_time += waited
-            self.moved_at = now
+        return self.waited < min(WAIT_MAX, SMALL_SHARE * (min(fixed_limits) - now))

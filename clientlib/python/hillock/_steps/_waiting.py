@@ -381,9 +381,9 @@ class Waiting:
         is_wary = finding.may_hide_work and self.must_be_wary()
         lacks_notes = finding.state == UNTRACKED and self.job.predates_tracking
         if is_wary or lacks_notes:
-            self.lease.time_limits.give_back(quiet, PATIENCE_MAX)
+            self.lease.time_limits.count_wait(quiet, PATIENCE_MAX)
 
-        if is_wary and quiet < min(PATIENCE_MAX, self.lease.time_limits.longest_wait()) and self.has_time_for(quiet):
+        if is_wary and quiet < PATIENCE_MAX and self.lease.time_limits.may_wait() and self.has_time_for(quiet):
             return
 
         if finding.state != IDLE:

@@ -726,7 +726,7 @@ export interface Reply {
   cutOffForMarkers: boolean;
   handBacks: number;
   passStep: string;
-  totalLeftMs: number;
+  fixedLeftMs: number;
   silenceMs: number;
   extendMovesLease: boolean;
 }
@@ -759,7 +759,7 @@ export const Reply = new fb.Table<Reply, ReplyInit>("Reply", [
   fb.scalar("cutOffForMarkers", fb.bool, false),
   fb.scalar("handBacks", fb.u8, 0),
   fb.optional("passStep", fb.text),
-  fb.scalar("totalLeftMs", fb.u64Number, 0),
+  fb.scalar("fixedLeftMs", fb.u64Number, 0),
   fb.scalar("silenceMs", fb.u64Number, 0),
   fb.scalar("extendMovesLease", fb.bool, false),
 ]);
