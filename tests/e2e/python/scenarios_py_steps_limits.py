@@ -3,6 +3,7 @@
 Usage: run.py scenarios_py_steps_limits BUILD_DIR [TEST...]"""
 
 import contextlib
+import importlib
 import itertools
 import threading
 import time
@@ -14,6 +15,7 @@ from step_support import DAY, on_both, on_broker
 from step_threads import SLOW, after, endless_patience, in_pool, payments, refund_beside_an_idle_thread
 
 Context = hillock.Context
+_time_limits = importlib.import_module("hillock._steps._time_limits")
 
 
 @on_broker
@@ -150,6 +152,20 @@ def threads_that_keep_arriving_do_not_put_the_cancellation_off_for_ever(app, _):
             equal(payout.submit().result(WAIT_S), "stopped", "the result without a limit")
 
 
+def a_wait_gives_the_attempt_all_its_time_back_although_threads_interrupt_it(_):
+    """The clock is virtual. A thread arrives each second, and the last quarter of that second is quiet."""
+    now, job = 0.0, mock.Mock(times_out_at=10.0, is_leaving=lambda: False)
+    job.move_timeout = lambda limit_ms: setattr(job, "times_out_at", now + limit_ms / 1000)
+    limits = _time_limits.TimeLimits(job)
+
+    with mock.patch.object(_time_limits, "monotonic", lambda: now):
+        limits.take({"fixed_left_ms": 0, "silence_ms": 0, "extend_moves_lease": False}, has_limits=True)
+        while limits.may_wait():
+            now += 1
+            limits.count_wait(0.25, 8)
+        equal((now, job.times_out_at), (_time_limits.WAIT_MAX + 1, 10 + _time_limits.WAIT_MAX), "the end of the wait and of the attempt")
+
+
 @on_broker
 def the_wait_for_an_idle_thread_fits_into_a_lease_that_the_handler_has_extended(app, broker):
     @app.register(max_attempts=1)
@@ -258,6 +274,7 @@ main([the_wait_for_an_idle_thread_stays_within_the_time_limit, the_wait_for_an_i
       the_wait_for_an_idle_thread_keeps_a_task_with_a_heartbeat_alive,
       the_wait_for_an_idle_thread_shrinks_with_what_is_left_of_the_total_timeout,
       the_wait_for_an_idle_thread_fits_into_the_limits_of_a_parent, threads_that_keep_arriving_do_not_put_the_cancellation_off_for_ever,
+      a_wait_gives_the_attempt_all_its_time_back_although_threads_interrupt_it,
       the_wait_for_an_idle_thread_fits_into_a_lease_that_the_handler_has_extended,
       the_wait_for_an_idle_thread_fits_into_a_heartbeat_that_is_too_short_to_renew, the_wait_for_an_idle_thread_ends_when_the_worker_stops,
       a_refund_that_hangs_after_the_wait_for_an_idle_thread_ends_at_its_limit_or_its_lease,

@@ -29,7 +29,7 @@ class TimeLimits:
         self.silence = math.inf  # seconds for which the broker may hear nothing of the task
         self.extend_moves_lease = False
         self.waited = 0.0  # seconds, in this delivery
-        self.counted_at = -math.inf
+        self.counted_at: float | None = None  # None between two waits
 
     def take(self, reply: Table, has_limits: bool) -> None:
         """`reply` is that to a read of the journal."""
@@ -40,19 +40,22 @@ class TimeLimits:
             self.extend_moves_lease = reply["extend_moves_lease"]
 
     def count_wait(self, quiet: float, quiet_max: float) -> None:
-        """Counts what is new of the `quiet` seconds, and moves the attempt's limit by as much.
+        """Counts the time since the last call, and moves the attempt's limit by as much. A wait begins with the `quiet` seconds before it.
 
         That limit stays if even `quiet_max` is only a small share of it. It also stays if the lease would move to the attempt's end, which
         would keep a compensation that hangs from its retry."""
         now = monotonic()
-        seconds = min(quiet, now - self.counted_at)
+        seconds = min(quiet if self.counted_at is None else now - self.counted_at, WAIT_MAX - self.waited)
         time_left = self.job.times_out_at - now
         is_limit_near = 0 < SMALL_SHARE * time_left < quiet_max
 
-        if is_limit_near and self.are_known and not self.extend_moves_lease and self.waited < WAIT_MAX:
+        if is_limit_near and self.are_known and not self.extend_moves_lease and seconds > 0:
             self.job.move_timeout(math.ceil((time_left + seconds) * 1000))
         self.waited += seconds
         self.counted_at = now
+
+    def end_wait(self) -> None:
+        self.counted_at = None
 
     def may_wait(self) -> bool:
         """A stopping worker may not, because its grace period is running."""

@@ -391,6 +391,7 @@ class Waiting:
             if quiet < needed:
                 return
             self.patience -= 0 if self.cancellation.holds_results() else needed
+        self.lease.time_limits.end_wait()
         self.cancellation.release(finding.queued)
         self.wake_all()
 
