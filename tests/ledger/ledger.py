@@ -355,8 +355,6 @@ def round_as_test(seed: int, versions: list[peers.Commands], program: list[str])
     return test
 
 
-if arguments.stalls:
-    stalls.isolate()
 if arguments.balancer:
     balancer.require_haproxy()
 
@@ -365,6 +363,10 @@ with tempfile.TemporaryDirectory(prefix="hillock_ledger_") as folder:
     built = [peers.build_released(work, arguments.released) if arguments.released else peers.build(work, BUILD.resolve())]
     if arguments.way_back:
         built.insert(0, peers.build_released(work / "earlier", way_back.VERSION))
+
+    # The first build of the peers installs packages from the npm registry, so the program keeps its network until here.
+    if arguments.stalls:
+        stalls.isolate()
 
     first, last = map(int, arguments.seeds.split(".."))
     del sys.argv[2:]  # main takes them for names of tests
