@@ -95,6 +95,9 @@ def mistakes_are_refused_before_anything_is_built(scratch: pathlib.Path) -> None
         equal((done.returncode, done.stdout), (1, ""), f"release.sh {args}")
         return done.stderr
 
+    # release.sh installs missing packages before it compares the versions. That must not count against the time of a refusal.
+    run([ROOT / "tools/setup.sh", "release"], ROOT)
+
     tree = commit_working_tree(scratch / "tree")
     for args in ["--force"], ["one", "two"], [""]:
         contains(refusal(*args), "Usage: tools/release.sh")
