@@ -104,9 +104,12 @@ class Load:
                 last[publisher] = int(number)
 
     def task_faults(self) -> Iterator[str]:
+        # The clients go on submitting. On a busy machine, each one's list would grow while those before it are checked.
+        submitted = [(client, client.notes("submit")) for client in self.clients.values() if SERVICES[client.service] != "serve"]
+
         with hillock.blocking.Client(self.nodes.url("a"), token=ROOT_TOKEN) as root:
-            for client in (client for client in self.clients.values() if SERVICES[client.service] != "serve"):
-                tasks = {int(task): f"{number} 5" for number, task in map(str.split, client.notes("submit"))}
+            for client, notes in submitted:
+                tasks = {int(task): f"{number} 5" for number, task in map(str.split, notes)}
                 results = {task: root.result(task, WAIT_S).decode() for task in tasks}
                 runs = peers.runs_of([worker for worker in self.workers.values() if worker.service == client.service])
 
