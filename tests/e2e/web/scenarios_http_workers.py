@@ -458,6 +458,29 @@ def an_open_poll_is_told_why_it_is_refused(scratch: pathlib.Path) -> None:
     site.stop()
 
 
+def a_denial_that_arrives_with_the_registration_is_no_failed_login(scratch: pathlib.Path) -> None:
+    site = TwoGateways(scratch, closed=True)
+    token = site.ask("principal", "add", "ann", "--with-token")["secret"]
+    proxy = Proxy(site.broker.port)
+    behind = Gateway(proxy.url)
+    behind.ask("POST", "/v1/take?type=other&wait=0", status=204, token=token)
+    site.credit(0)
+
+    # The gateway is paused while the broker's reply to the registration is on its way, and until the session has ended.
+    proxy.delay = 0.5
+    poll = behind.begin("POST", "/v1/take?type=echo", token=token)
+    site.credit(1)
+    behind.process.send_signal(signal.SIGSTOP)
+    proxy.delay, closed = 0, proxy.closed
+    site.ask("acl", "add", "deny", "ann", "serve", "echo")
+    wait_until(lambda: proxy.closed > closed, "the end of the session")
+    behind.process.send_signal(signal.SIGCONT)
+
+    equal(poll.getresponse().status, 403, "the status")
+    behind.stop()
+    site.stop()
+
+
 main([a_task_is_taken_at_one_gateway_and_completed_at_another, the_class_of_a_failure_decides_what_follows,
       a_silent_worker_loses_its_task_and_cannot_settle_it, renewals_keep_the_lease_but_not_the_attempt,
       only_the_principal_with_the_lease_settles_a_task, bad_requests_name_their_cause, payloads_and_results_have_any_size_and_any_bytes,
@@ -467,4 +490,4 @@ main([a_task_is_taken_at_one_gateway_and_completed_at_another, the_class_of_a_fa
       leases_outlast_a_leader, a_lease_moves_with_its_namespace, operators_drain_and_block_workers_and_a_gateway_stops_cleanly,
       a_queue_whose_workers_are_all_busy_is_served, the_event_of_a_lost_lease_names_its_worker,
       leases_that_run_out_together_name_their_own_workers, the_leases_of_a_disabled_or_removed_principal_end,
-      an_open_poll_is_told_why_it_is_refused])
+      an_open_poll_is_told_why_it_is_refused, a_denial_that_arrives_with_the_registration_is_no_failed_login])

@@ -351,7 +351,10 @@ static void on_look(struct gateway *g, struct timer *timer)
 	const char *text;
 	const int served = deputy_served(c, &text);
 
-	if (t->client->refused == HLK_PERMISSION && t->registered_ms != 0) {
+	/* The session can end before the reply to its registrations has been looked at, so only the login counts. */
+	const bool was_logged_in = t->client->sessions > 0 && !t->client->too_far;
+
+	if (t->client->refused == HLK_PERMISSION && was_logged_in) {
 		taker_replace(g, t);
 	} else if (t->client->refused) {
 		taker_refuse(g, t, t->client->refused, hlk_last_error(c)->text);
