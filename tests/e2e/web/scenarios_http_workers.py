@@ -458,7 +458,7 @@ def an_open_poll_is_told_why_it_is_refused(scratch: pathlib.Path) -> None:
     site.stop()
 
 
-def a_denial_that_arrives_with_the_registration_is_no_failed_login(scratch: pathlib.Path) -> None:
+def a_denial_that_arrives_with_the_registration_gets_403(scratch: pathlib.Path) -> None:
     site = TwoGateways(scratch, closed=True)
     token = site.ask("principal", "add", "ann", "--with-token")["secret"]
     proxy = Proxy(site.broker.port)
@@ -481,6 +481,24 @@ def a_denial_that_arrives_with_the_registration_is_no_failed_login(scratch: path
     site.stop()
 
 
+def a_poll_that_is_older_than_the_timeout_learns_why_its_session_has_ended(scratch: pathlib.Path) -> None:
+    site = TwoGateways(scratch, closed=True)
+    token = site.ask("principal", "add", "ann", "--with-token")["secret"]
+    hasty = Gateway(site.broker.url, "--timeout", "200ms")
+    wait_until(lambda: hasty.ask("POST", "/v1/take?type=other&wait=0", status=None, token=token).status == 204, "the login")
+
+    for name, change, status in (("a", "worker kick a", 204), ("b", "acl add deny ann serve b", 403),
+                                 ("c", "principal set ann --disable", 401)):
+        site.credit(0)
+        poll = hasty.begin("POST", f"/v1/take?type={name}&name={name}&wait=1h", token=token)
+        site.credit(1)
+        time.sleep(0.3)
+        site.ask(*change.split())
+        equal(poll.getresponse().status, status, change)
+    hasty.stop()
+    site.stop()
+
+
 main([a_task_is_taken_at_one_gateway_and_completed_at_another, the_class_of_a_failure_decides_what_follows,
       a_silent_worker_loses_its_task_and_cannot_settle_it, renewals_keep_the_lease_but_not_the_attempt,
       only_the_principal_with_the_lease_settles_a_task, bad_requests_name_their_cause, payloads_and_results_have_any_size_and_any_bytes,
@@ -490,4 +508,5 @@ main([a_task_is_taken_at_one_gateway_and_completed_at_another, the_class_of_a_fa
       leases_outlast_a_leader, a_lease_moves_with_its_namespace, operators_drain_and_block_workers_and_a_gateway_stops_cleanly,
       a_queue_whose_workers_are_all_busy_is_served, the_event_of_a_lost_lease_names_its_worker,
       leases_that_run_out_together_name_their_own_workers, the_leases_of_a_disabled_or_removed_principal_end,
-      an_open_poll_is_told_why_it_is_refused, a_denial_that_arrives_with_the_registration_is_no_failed_login])
+      an_open_poll_is_told_why_it_is_refused, a_denial_that_arrives_with_the_registration_gets_403,
+      a_poll_that_is_older_than_the_timeout_learns_why_its_session_has_ended])

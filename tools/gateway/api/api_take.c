@@ -60,6 +60,7 @@ struct poll {
 	struct timer timer;
 	int64_t due_ms;           /* when its wait was over */
 	int64_t stop_ms;          /* when a stopping gateway gives it up; 0: the gateway is not stopping */
+	int64_t login_by_ms;      /* until then it waits for the taker that replaces its first one; 0: none was replaced */
 	struct question question; /* invariant 5 */
 	uint32_t asked_in;        /* the taker's connection that has the question, as in client.sessions; 0: none */
 	uint32_t asked_after;     /* the taker's task_count at that time */
@@ -275,6 +276,10 @@ static void taker_replace(struct gateway *g, struct taker *t)
 	for (struct poll *p; (p = first_poll(t));) {
 		stop_waiting(p);
 		chain_append(&polls, &p->node);
+
+		/* Its timeout may be over. It gets this time only once, so that sessions that keep ending cannot hold it. */
+		if (p->login_by_ms == 0)
+			p->login_by_ms = g->now_ms + REPLY_MS;
 	}
 	taker_end(g, t);
 
@@ -590,7 +595,8 @@ static void on_run_out(struct gateway *g, struct timer *timer)
 	}
 
 	const bool may_get_reply = hlk_connected(t->client->hlk) && g->now_ms < p->due_ms + REPLY_MS;
-	if (has_timed_out && !may_get_reply) {
+	const bool may_get_login = g->now_ms < p->login_by_ms;
+	if (has_timed_out && !may_get_reply && !may_get_login) {
 		deadline_expire(p->r, HLK_UNAVAILABLE, "the broker is unreachable");
 		return;
 	}
