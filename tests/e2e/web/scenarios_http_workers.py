@@ -484,18 +484,18 @@ def a_denial_that_arrives_with_the_registration_gets_403(scratch: pathlib.Path) 
 def a_poll_that_is_older_than_the_timeout_learns_why_its_session_has_ended(scratch: pathlib.Path) -> None:
     site = TwoGateways(scratch, closed=True)
     token = site.ask("principal", "add", "ann", "--with-token")["secret"]
-    hasty = Gateway(site.broker.url, "--timeout", "200ms")
-    wait_until(lambda: hasty.ask("POST", "/v1/take?type=other&wait=0", status=None, token=token).status == 204, "the login")
+
+    # A short timeout would also end the polls whenever a busy broker is silent for that long.
+    gateway = Gateway(site.broker.url, "--timeout", "10s")
+    polls = {name: gateway.begin("POST", f"/v1/take?type={name}&name={name}&wait=1h", token=token) for name in "abc"}
+    wait_until(lambda: sum(row["credit"] for row in site.ask("worker", "ls")) == len(polls), "the polls")
+    time.sleep(10.1)
 
     for name, change, status in (("a", "worker kick a", 204), ("b", "acl add deny ann serve b", 403),
                                  ("c", "principal set ann --disable", 401)):
-        site.credit(0)
-        poll = hasty.begin("POST", f"/v1/take?type={name}&name={name}&wait=1h", token=token)
-        site.credit(1)
-        time.sleep(0.3)
         site.ask(*change.split())
-        equal(poll.getresponse().status, status, change)
-    hasty.stop()
+        equal(polls[name].getresponse().status, status, change)
+    gateway.stop()
     site.stop()
 
 
