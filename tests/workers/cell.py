@@ -122,7 +122,9 @@ class Cell:
         """Starts a worker, and returns when it runs all the jobs of its column."""
         self.submit_jobs(mode, **options)
         self.start_worker()
-        self.wait(self.jobs_have_started, "the jobs have started")
+
+        # The first rows start about a hundred workers at once, and those with child processes need the most processor time for that.
+        self.wait(self.jobs_have_started, "the jobs have started", 4 * WAIT_S)
 
     def wait(self, condition: Any, what: str, wait_s: float = WAIT_S) -> None:
         """Gives up early if the newest worker has failed."""
