@@ -97,6 +97,16 @@ def a_single_quick_task_is_one_report_whose_acknowledgement_may_be_late(scratch:
         equal(sent(), [start, "Ping", complete, "Ping"], "the frames of a stop")
 
 
+def the_first_ping_waits_for_half_a_heartbeat_interval(scratch: pathlib.Path) -> None:
+    broker = Broker(scratch / "data", heartbeat="1h")
+    with app_on(broker.url) as app, mock.patch.object(frames, "frame", wraps=frames.frame) as frame:
+        step = app.register(lambda: None, name="step")
+        with app:
+            step.submit().result(WAIT_S)
+            time.sleep(1.5)  # a client that waits for its WELCOME has a shorter timer, which may still be running
+            equal([call.args for call in frame.call_args_list if call.args[0] == "Ping"], [], "the PINGs")
+
+
 def a_stop_logs_the_outcomes_that_are_not_acknowledged(scratch: pathlib.Path) -> None:
     broker, gate = Broker(scratch / "data"), threading.Event()
     with app_on(broker.url) as app, mock.patch.object(logging.getLogger("hillock"), "warning") as warning:
@@ -416,7 +426,7 @@ main([the_checksum_of_long_data_is_folded, quick_tasks_run_in_batches_without_a_
       a_task_in_a_batch_starts_before_it_extends_or_waits, an_automatic_prefetch_goes_back_behind_a_slow_task,
       a_task_that_crashes_its_worker_in_a_batch_is_charged_alone, a_single_quick_task_is_one_report_whose_acknowledgement_may_be_late,
       coroutines_beside_one_that_crashes_are_charged_once_at_most, a_stop_logs_the_outcomes_that_are_not_acknowledged,
-      coroutines_in_a_backlog_do_not_lose_their_last_attempt_to_a_neighbour,
+      coroutines_in_a_backlog_do_not_lose_their_last_attempt_to_a_neighbour, the_first_ping_waits_for_half_a_heartbeat_interval,
       a_stuck_thread_is_logged_and_gives_up_its_slot, tasks_that_wait_for_their_own_function_do_not_deadlock,
       a_call_of_another_function_keeps_the_slot, a_worker_whose_threads_are_all_stuck_gives_up,
       a_blocked_event_loop_gives_back_the_tasks_that_it_has_not_begun, an_automatic_prefetch_holds_no_at_most_once_task,

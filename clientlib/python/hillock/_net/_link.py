@@ -464,12 +464,21 @@ class Link:
             if not self.over:
                 connection.transport.write(hello)
             while not connection.ended.done() and not self.over:
-                pause = self.welcome["heartbeat_ms"] / 2000 if connection.is_welcomed else HELLO_TICK_S
-                await asyncio.wait([connection.ended], timeout=pause)
+                await self.wait_for_tick(connection)
                 self.tick(connection)
             return connection.why or Network()
         finally:
             connection.transport.abort()
+
+    async def wait_for_tick(self, connection: Connection) -> None:
+        waited = 0.0
+        if not connection.is_welcomed:
+            await asyncio.wait([connection.ended], timeout=HELLO_TICK_S)
+            waited = HELLO_TICK_S
+
+        # If the WELCOME has just arrived, the first heartbeat may not be due yet.
+        if connection.is_welcomed and (rest := self.welcome["heartbeat_ms"] / 2000 - waited) > 0:
+            await asyncio.wait([connection.ended], timeout=rest)
 
     def tick(self, connection: Connection) -> None:
         connection.silent += 1
