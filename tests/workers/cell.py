@@ -16,6 +16,7 @@ from row import ProxyProcess, Row, wait_for
 STATES = {number: name.lower() for name, number in hillock._net._wire.ENUMS["TaskState"].items()}
 FINAL = ("done", "failed", "dead", "cancelled", "expired", "lost")
 SANITIZER_REPORT = re.compile(r"Sanitizer|runtime error:")
+START_S = 120  # about a hundred workers start at once, some with child processes, and Celery needs dozens of round trips
 
 
 @dataclasses.dataclass
@@ -122,9 +123,7 @@ class Cell:
         """Starts a worker, and returns when it runs all the jobs of its column."""
         self.submit_jobs(mode, **options)
         self.start_worker()
-
-        # The first rows start about a hundred workers at once, and those with child processes need the most processor time for that.
-        self.wait(self.jobs_have_started, "the jobs have started", 4 * WAIT_S)
+        self.wait(self.jobs_have_started, "the jobs have started", START_S)
 
     def wait(self, condition: Any, what: str, wait_s: float = WAIT_S) -> None:
         """Gives up early if the newest worker has failed."""
@@ -181,8 +180,8 @@ class Cell:
         for job in self.jobs:
             job.finish()
 
-    def wait_for_exit(self, worker: Process) -> int:
-        wait_for(lambda: worker.process.poll() is not None, "the worker exits")
+    def wait_for_exit(self, worker: Process, wait_s: float = WAIT_S) -> int:
+        wait_for(lambda: worker.process.poll() is not None, "the worker exits", wait_s)
         return worker.process.returncode
 
     # ---- the verdict

@@ -4,8 +4,8 @@ import contextlib
 import http.client
 import signal
 
-from broker import equal, wait_until
-from cell import FINAL, Cell, Job, Outcome
+from broker import WAIT_S, equal, wait_until
+from cell import FINAL, START_S, Cell, Job, Outcome
 from columns import Ability
 from row import wait_for
 from situations import UNDISTURBED, restart, situation
@@ -170,7 +170,7 @@ def fatal_job(cell: Cell) -> None:
     cell.jobs = [cell.submit(str(number), "silent" if number else "crash", suffix) for number, suffix in enumerate(cell.column.jobs)]
     behind = [cell.submit_quick(f"behind{number}") for number in range(4)]
     cell.start_worker()
-    wait_for(others_are_done, "the tasks behind the fatal one have ended")
+    wait_for(others_are_done, "the tasks behind the fatal one have ended", START_S)
     cell.finish_jobs()
 
     # Another thread, or the same batch, may have been called just before the end. An event loop calls one handler at a time.
@@ -189,7 +189,7 @@ def early_crash(cell: Cell) -> None:
     """Guarantee 2: a worker that misses claim_wait loses its young leases. If another worker then gets the task, that is no failure."""
     url, proxy = cell.url, cell.use_proxy()
     cell.start_worker()
-    cell.wait(cell.connections, "the worker is connected")
+    cell.wait(cell.connections, "the worker is connected", START_S)
     cell.row.once(lambda: None)  # so that all leases are young
     cell.submit_jobs()
     cell.wait(cell.jobs_have_started, "the jobs have started")
@@ -219,9 +219,9 @@ def probe(address: str, path: str) -> str:
 @situation(UNDISTURBED, grace_s=20, needs=(Ability.PROBES,))
 def health(cell: Cell) -> None:
     """A worker is ready only while it can get work. It is alive throughout: without a broker, in a long job, and while it drains."""
-    def expect(readiness: str) -> None:
+    def expect(readiness: str, wait_s: float = WAIT_S) -> None:
         try:
-            cell.wait(lambda: probe(address, "/readyz") == readiness, f"/readyz answers {readiness!r}")
+            cell.wait(lambda: probe(address, "/readyz") == readiness, f"/readyz answers {readiness!r}", wait_s)
         except AssertionError as error:
             raise AssertionError(f"{error}; it answers {probe(address, '/readyz')!r}") from None
         equal(probe(address, "/healthz"), "200 ok", f"/healthz, while /readyz answers {readiness!r}")
@@ -236,7 +236,7 @@ def health(cell: Cell) -> None:
 
     cell.row.once(stop_broker)
     cell.start_worker()
-    expect("503 not connected to the broker")
+    expect("503 not connected to the broker", START_S)
     cell.row.once(cell.row.brokers.start)
     cell.wait(cell.jobs_have_started, "the jobs have started")
     expect("200 ready")

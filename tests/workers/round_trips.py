@@ -4,12 +4,11 @@ They count round trips, and measure no time. Once the tasks are leased, the prox
 has needed no answer from the broker."""
 
 from broker import equal
-from cell import FINAL, Cell
+from cell import FINAL, START_S, Cell
 from columns import Ability
 from situations import situation
 
 ROUND_TRIP_S = 0.6  # a Start is still on its way when the test sees the lease
-START_S = 120  # Celery needs dozens of round trips to start
 
 
 def fail_each_job_once(cell: Cell) -> None:

@@ -11,7 +11,7 @@ import time
 from collections.abc import Callable
 
 from broker import equal
-from cell import Cell, Outcome
+from cell import START_S, Cell, Outcome
 from columns import Ability, Column
 from package import hillock
 from row import ACCESS_TOKEN_S
@@ -123,7 +123,7 @@ def token_expiry(cell: Cell) -> None:
     cell.submit_jobs()
     new_token()
     cell.start_worker()
-    cell.wait(started_with_new_token, "the jobs have started")
+    cell.wait(started_with_new_token, "the jobs have started", START_S)
     first = cell.connections()
     new_token()
     proxy.cut()
@@ -196,7 +196,7 @@ def time_limit(cell: Cell) -> None:
 def time_limit_offline(cell: Cell) -> None:
     """Guarantee 5: the job stops at its execution limit while the broker is down, and that counts as a failed attempt."""
     cell.start_worker()
-    cell.wait(cell.connections, "the worker is connected")
+    cell.wait(cell.connections, "the worker is connected", START_S)
     cell.row.once(lambda: None)  # so that no job reaches its limit while the broker still waits for a slow worker
     cell.submit_jobs("check", execution=6)
     cell.wait(cell.jobs_have_started, "the jobs have started")
@@ -232,7 +232,7 @@ def clear_token(cell: Cell) -> None:
     url, cell.variables = cell.url, {"TABLE_TLS_CA": ssl.get_default_verify_paths().openssl_cafile}
     with socket.create_server(("127.0.0.1", 0)) as listener:
         cell.url = "tcp://%s:%d" % listener.getsockname()
-        cell.wait_for_exit(refused := cell.start_worker())
+        cell.wait_for_exit(refused := cell.start_worker(), START_S)
         equal(select.select([listener], [], [], 0)[0], [], "connections")
     names_reason = cell.column.tls_refusal in (cell.folder / "log.0").read_text()
     equal((refused.process.returncode != 0, names_reason), (True, True), "status and reason")
