@@ -44,10 +44,15 @@ def main_scenarios() -> list[Job]:
     return tests("release", *MAIN_SCENARIOS) + single_cases
 
 
+def with_more_time(jobs: list[Job]) -> list[Job]:
+    """The time limits only end a test that hangs. They are set for the release build with a processor for each test."""
+    return [dataclasses.replace(job, timeout=3 * job.timeout) for job in jobs]
+
+
 def remaining() -> list[Job]:
     """The tests of the release build that no other part selects, so a new test runs even if it has no label."""
     elsewhere = {*MAIN_SCENARIOS, "unit", "corpus", "tidy", "sim", "kill9", "long", "platforms", "compat_old_programs"}
-    return [job for job, labels in registered("release") if not {job.name, *labels} & elsewhere]
+    return with_more_time([job for job, labels in registered("release") if not {job.name, *labels} & elsewhere])
 
 
 def under(environment: dict[str, str], jobs: list[Job], suffix: str = "") -> list[Job]:
@@ -86,7 +91,7 @@ def of_the_back_ends(jobs: list[Job]) -> list[Job]:
 
 def back_end_scenarios() -> list[Job]:
     table = [with_cases(job, ["*/c_*"]) for job in tests("release", "worker_table", "worker_table_rest")]
-    return of_the_back_ends(table + tests("release", *BACK_END_SCENARIOS))
+    return with_more_time(of_the_back_ends(table + tests("release", *BACK_END_SCENARIOS)))
 
 
 def io_threads() -> list[Job]:
@@ -101,11 +106,8 @@ def crashes() -> list[Job]:
 def sanitized() -> list[Job]:
     """The scenarios with faults also run on epoll and with I/O threads, where buffers have other owners and lifetimes."""
     faults = of_the_back_ends(tests("asan", "e2e_conformance", *FAULT_SCENARIOS))
-    jobs = [*tests("asan", "e2e", "sim", "test_log_faults", "large", but=["e2e_conformance"]),
-            *under(EPOLL, faults, "_epoll"), *under(THREADS, faults, "_threads")]
-
-    # The time limits only end a test that hangs. They are set for the release build, which is several times as fast.
-    return [dataclasses.replace(job, timeout=3 * job.timeout) for job in jobs]
+    return with_more_time([*tests("asan", "e2e", "sim", "test_log_faults", "large", but=["e2e_conformance"]),
+                           *under(EPOLL, faults, "_epoll"), *under(THREADS, faults, "_threads")])
 
 
 def simulation() -> list[Job]:
@@ -152,7 +154,7 @@ def platforms() -> list[Job]:
 
 
 def releases() -> list[Job]:
-    return [*tests("release", "compat_old_programs"), Job("grown_structs", ["tests/compat/grown.sh"], timeout=HOUR)]
+    return [*with_more_time(tests("release", "compat_old_programs")), Job("grown_structs", ["tests/compat/grown.sh"], timeout=HOUR)]
 
 
 def fresh() -> list[Job]:
