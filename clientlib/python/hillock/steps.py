@@ -449,11 +449,14 @@ class Steps:
         call = Call(kind, name, compensates=compensates, follows_failure=cancellation.failed,
                     handles_failure=cancellation.has_failure_among(handled), is_uncancellable=self._is_uncancellable and not compensates,
                     caller=running_branch() if loop else None, is_early=not cancellation.has_ended_attempt)
-        if replay.waiting.suspension and kind and self._is_late(handled):
-            tell(replay.loop, replay.waiting.note_late, name)
+        was_suspended = bool(replay.waiting.suspension)
+        if was_suspended:
+            self._note_if_late(call, handled)
 
         async def step() -> Any:
             with replay.waiting.taking_step(call):
+                if not was_suspended and replay.waiting.may_suspend_without_caller():
+                    self._note_if_late(call, handled)
                 return await work(call)
         if loop:
             return step()
@@ -462,10 +465,11 @@ class Steps:
         except StopIteration as end:
             return end.value
 
-    def _is_late(self, handled: list[BaseException]) -> bool:
-        """For a step after the suspension. A branch that was at rest, or that has been told, only reacts to it."""
+    def _note_if_late(self, call: Call, handled: list[BaseException]) -> None:
+        """For a step that may come after the suspension. A branch that was at rest, or that has been told, only reacts to it."""
         has_been_told = running_branch() in self._suspended or any(isinstance(error, Suspended) for error in handled)
-        return not has_been_told and not self._replay.waiting.branches.has_judged_caller()
+        if call.kind and not has_been_told and not self._replay.waiting.branches.has_judged_caller():
+            tell(self._replay.loop, self._replay.waiting.note_late, call.name)
 
     async def _on_link(self, work: Coroutine[Any, Any, T]) -> T:
         awaited = running_loop()

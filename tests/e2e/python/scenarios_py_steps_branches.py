@@ -19,6 +19,34 @@ SLOW = 0.4  # seconds; much longer than a suspension takes
 
 
 @on_broker
+def a_step_that_begins_while_its_task_suspends_is_replayed_for(app, _):
+    waiting = importlib.import_module("hillock._steps._waiting").Waiting
+    suspend, decided = waiting.suspend, threading.Event()
+
+    def suspend_after_the_step_has_begun(self, *args):
+        if not decided.is_set():
+            decided.set()
+            wait_until(lambda: len(self.active) == 2, "the second step has begun")
+        suspend(self, *args)
+
+    async def receive_on_a_loop(ctx):
+        return await ctx.step.receive("go")
+
+    @app.register
+    def pooled(ctx: Context, has_loop):
+        def branch():
+            decided.wait(WAIT_S)
+            return asyncio.run(receive_on_a_loop(ctx)) if has_loop else ctx.step.receive("go")
+
+        with concurrent.futures.ThreadPoolExecutor() as pool:
+            return [future.result() for future in [pool.submit(branch), pool.submit(ctx.step.sleep, "rest", DAY)]]
+    with app, mock.patch.object(waiting, "suspend", suspend_after_the_step_has_begun):
+        for has_loop in False, True:
+            decided.clear()
+            suspended_in(pooled.submit(has_loop), "go")
+
+
+@on_broker
 def a_slow_branch_reaches_its_step_and_is_woken_for_it(app, _):
     def slow(ctx):
         time.sleep(SLOW)
@@ -276,7 +304,8 @@ def a_suspension_reads_no_other_thread_and_leaves_the_collector_alone(app, _):
     equal((frames.call_count, threshold.call_count), (0, 0), "the calls")
 
 
-main([a_slow_branch_reaches_its_step_and_is_woken_for_it, branches_that_wait_for_each_other_let_the_task_suspend,
+main([a_step_that_begins_while_its_task_suspends_is_replayed_for,
+      a_slow_branch_reaches_its_step_and_is_woken_for_it, branches_that_wait_for_each_other_let_the_task_suspend,
       a_wait_that_a_replay_has_not_reached_still_wakes_the_task, the_tasks_and_threads_of_anyio_let_the_task_suspend,
       the_background_tasks_of_a_library_are_no_branches, other_threads_are_neither_disturbed_nor_awaited,
       a_suspension_does_not_list_the_tasks_of_other_handlers, a_thread_that_is_slower_than_any_patience_is_replayed_for,

@@ -98,6 +98,12 @@ class Waiting:
             if self.waits:
                 tell(self.loop, self.stir)
 
+    def may_suspend_without_caller(self) -> bool:
+        """For a step that has just become active. The link's loop may already have seen that all steps wait, and act on that.
+
+        The order matters, because a suspension is set before it ends the waits."""
+        return bool(self.waits or self.suspension)
+
     def close(self) -> None:
         self.lease.over = True
         if self.active:
@@ -183,7 +189,7 @@ class Waiting:
             await self.park(name)
 
     def note_late(self, name: str) -> None:
-        """A branch has called this step after the suspension."""
+        """A branch has called this step, perhaps after the suspension. This runs before the step itself reaches the loop."""
         if not self.suspended_at or name in self.journal.scheduled or name in self.used:
             return
 
