@@ -153,7 +153,7 @@ def last_attempt(cell: Cell) -> None:
     cell.start_worker()
 
     for job, deliveries in [(returned, 3), *((job, 2) for job in cell.jobs)]:
-        cell.wait(lambda: job.state() in FINAL, "the task is final")
+        cell.wait(lambda: job.state() in FINAL, "the task is final", START_S)
         outcome = job.outcome()
         equal((outcome.state, outcome.acquired, len(outcome.failed)), ("done", deliveries, 1), "state, deliveries and failed attempts")
 
