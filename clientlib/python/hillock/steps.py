@@ -455,7 +455,8 @@ class Steps:
 
         async def step() -> Any:
             with replay.waiting.taking_step(call):
-                if not was_suspended and replay.waiting.may_suspend_without_caller():
+                may_be_reaction = loop and self._suspended  # a coroutine can be awaited long after the call, as in `finally`
+                if not (was_suspended or may_be_reaction) and replay.waiting.may_suspend_without_caller():
                     self._note_if_late(call, handled)
                 return await work(call)
         if loop:

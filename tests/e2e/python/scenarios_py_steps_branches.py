@@ -44,6 +44,25 @@ def a_step_that_begins_while_its_task_suspends_is_replayed_for(app, _):
         for has_loop in False, True:
             decided.clear()
             suspended_in(pooled.submit(has_loop), "go")
+            assert decided.is_set()
+
+
+@on_broker
+def a_step_that_is_awaited_in_reaction_to_a_suspension_is_not_late(app, _):
+    deliveries = []
+
+    @app.register
+    async def order(ctx: Context):
+        deliveries.append(None)
+        release = ctx.step.run("release", lambda: None)
+        try:
+            await ctx.step.receive("go")
+        finally:
+            await asyncio.to_thread(asyncio.run, release)
+    with app:
+        suspended_in(order.submit(), "go")
+        time.sleep(2 * SLOW)
+        equal(len(deliveries), 1, "deliveries")
 
 
 @on_broker
@@ -304,7 +323,7 @@ def a_suspension_reads_no_other_thread_and_leaves_the_collector_alone(app, _):
     equal((frames.call_count, threshold.call_count), (0, 0), "the calls")
 
 
-main([a_step_that_begins_while_its_task_suspends_is_replayed_for,
+main([a_step_that_begins_while_its_task_suspends_is_replayed_for, a_step_that_is_awaited_in_reaction_to_a_suspension_is_not_late,
       a_slow_branch_reaches_its_step_and_is_woken_for_it, branches_that_wait_for_each_other_let_the_task_suspend,
       a_wait_that_a_replay_has_not_reached_still_wakes_the_task, the_tasks_and_threads_of_anyio_let_the_task_suspend,
       the_background_tasks_of_a_library_are_no_branches, other_threads_are_neither_disturbed_nor_awaited,
