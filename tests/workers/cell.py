@@ -113,7 +113,16 @@ class Cell:
         return job
 
     def submit_jobs(self, mode: str = "silent", **options: Any) -> None:
+        """If a running worker got them a second apart, it would start a batch with the first alone, and never get to the second."""
+        must_arrive_together = self.column.batches and self.workers
+        if must_arrive_together:
+            self.row.ask("queue create", self.column.queue)
+            self.row.ask("queue pause", self.column.queue)
+
         self.jobs = [self.submit(str(number), mode, suffix, **options) for number, suffix in enumerate(self.column.jobs)]
+
+        if must_arrive_together:
+            self.row.ask("queue resume", self.column.queue)
 
     def jobs_have_started(self) -> bool:
         """According to their journals, and to the broker."""
