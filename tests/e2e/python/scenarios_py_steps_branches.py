@@ -21,12 +21,13 @@ SLOW = 0.4  # seconds; much longer than a suspension takes
 @on_broker
 def a_step_that_begins_while_its_task_suspends_is_replayed_for(app, _):
     waiting = importlib.import_module("hillock._steps._waiting").Waiting
-    suspend, decided = waiting.suspend, threading.Event()
+    suspend, decided, delayed = waiting.suspend, threading.Event(), []
 
     def suspend_after_the_step_has_begun(self, *args):
         if not decided.is_set():
             decided.set()
             wait_until(lambda: len(self.active) == 2, "the second step has begun")
+            delayed.append(self.job.task)
         suspend(self, *args)
 
     async def receive_on_a_loop(ctx):
@@ -43,8 +44,9 @@ def a_step_that_begins_while_its_task_suspends_is_replayed_for(app, _):
     with app, mock.patch.object(waiting, "suspend", suspend_after_the_step_has_begun):
         for has_loop in False, True:
             decided.clear()
-            suspended_in(pooled.submit(has_loop), "go")
-            assert decided.is_set()
+            task = pooled.submit(has_loop)
+            suspended_in(task, "go")
+            equal(delayed[-1:], [task.id], "the last task whose suspension was delayed")
 
 
 @on_broker
