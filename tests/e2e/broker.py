@@ -102,6 +102,11 @@ class Process:
                 raise AssertionError(f"{pattern!r} never came; it said:\n{self.text}")
             self.text += chunk
 
+    def catches(self, number):
+        """Whether it has a handler for this signal now."""
+        caught = re.search(r"SigCgt:\s*(\w+)", pathlib.Path(f"/proc/{self.process.pid}/status").read_text())
+        return bool(int(caught[1], 16) >> (number - 1) & 1)
+
     def end(self, number=None):
         """Sends a signal, if any, and waits. The exit status."""
         if number is not None:

@@ -72,6 +72,9 @@ def uwsgi(scratch, broker, source, flags):
 
     server.wait_for("spawned uWSGI worker 1")
     yield request
+
+    # uWSGI ignores the signal until it has forked, and a worker can answer before the master runs again.
+    wait_until(lambda: server.catches(signal.SIGTERM), "the SIGTERM handler of uWSGI")
     server.process.terminate()
     server.process.wait(WAIT_S)
     server.kill_group()

@@ -5,6 +5,7 @@ Usage: run.py scenarios_py_worker_start BUILD_DIR [TEST...]"""
 import os
 import pathlib
 import re
+import signal
 import socket
 import sys
 import urllib.request
@@ -107,16 +108,12 @@ def an_error_in_it_ends_the_worker_before_any_other_hook(_):
 
 @pooled.with_broker()
 def sigterm_lets_it_finish_and_starts_no_child(_):
-    def catches_sigterm(worker):
-        caught = re.search(r"SigCgt:\s*(\w+)", pathlib.Path(f"/proc/{worker.process.pid}/status").read_text())
-        return int(caught[1], 16) >> 14 & 1
-
     for options in ((), ("--processes", 1)):
         pathlib.Path("hold").touch()
         worker = start(*options)
         wait_until(notes, "the hook")
         worker.process.terminate()
-        wait_until(lambda worker=worker: not catches_sigterm(worker), "the worker has handled the signal")
+        wait_until(lambda worker=worker: not worker.catches(signal.SIGTERM), "the worker has handled the signal")
 
         os.remove("hold")
         equal((worker.process.wait(WAIT_S), "finished" in os.listdir()), (0, True), f"the exit status and the hook's end with {options}")
