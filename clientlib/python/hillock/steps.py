@@ -454,8 +454,9 @@ class Steps:
             self._note_if_late(call, handled)
 
         async def step() -> Any:
+            # A coroutine can be awaited long after the call, as in `finally`. It cannot react to what happens once it runs.
+            may_be_reaction = bool(loop and self._suspended)
             with replay.waiting.taking_step(call):
-                may_be_reaction = loop and self._suspended  # a coroutine can be awaited long after the call, as in `finally`
                 if not (was_suspended or may_be_reaction) and replay.waiting.may_suspend_without_caller():
                     self._note_if_late(call, handled)
                 return await work(call)

@@ -4,6 +4,7 @@ Usage: run.py scenarios_py_steps_branches BUILD_DIR [TEST...]"""
 
 import asyncio
 import concurrent.futures
+import contextlib
 import importlib.util
 import threading
 import time
@@ -21,7 +22,8 @@ SLOW = 0.4  # seconds; much longer than a suspension takes
 @on_broker
 def a_step_that_begins_while_its_task_suspends_is_replayed_for(app, _):
     waiting = importlib.import_module("hillock._steps._waiting").Waiting
-    suspend, decided, delayed = waiting.suspend, threading.Event(), []
+    suspend, taking_step = waiting.suspend, waiting.taking_step
+    decided, told, delayed = threading.Event(), threading.Event(), []
 
     def suspend_after_the_step_has_begun(self, *args):
         if not decided.is_set():
@@ -30,8 +32,21 @@ def a_step_that_begins_while_its_task_suspends_is_replayed_for(app, _):
             delayed.append(self.job.task)
         suspend(self, *args)
 
+    @contextlib.contextmanager
+    def go_on_after_the_other_branch_is_told(self, call):
+        with taking_step(self, call):
+            if call.name == "go":
+                told.wait(WAIT_S)
+            yield
+
     async def receive_on_a_loop(ctx):
         return await ctx.step.receive("go")
+
+    def rest(ctx):
+        try:
+            ctx.step.sleep("rest", DAY)
+        finally:
+            told.set()
 
     @app.register
     def pooled(ctx: Context, has_loop):
@@ -40,10 +55,11 @@ def a_step_that_begins_while_its_task_suspends_is_replayed_for(app, _):
             return asyncio.run(receive_on_a_loop(ctx)) if has_loop else ctx.step.receive("go")
 
         with concurrent.futures.ThreadPoolExecutor() as pool:
-            return [future.result() for future in [pool.submit(branch), pool.submit(ctx.step.sleep, "rest", DAY)]]
-    with app, mock.patch.object(waiting, "suspend", suspend_after_the_step_has_begun):
+            return [future.result() for future in [pool.submit(branch), pool.submit(rest, ctx)]]
+    with app, mock.patch.multiple(waiting, suspend=suspend_after_the_step_has_begun, taking_step=go_on_after_the_other_branch_is_told):
         for has_loop in False, True:
             decided.clear()
+            told.clear()
             task = pooled.submit(has_loop)
             suspended_in(task, "go")
             equal(delayed[-1:], [task.id], "the last task whose suspension was delayed")
