@@ -8,9 +8,19 @@ enum {
 	BACKLOG_MIN = 1 << 20,   /* of uncommitted bytes: always allowed */
 	BACKLOG_WINDOWS = 8,     /* a window is at least an eighth of an election timeout of traffic */
 	BACKLOG_CAP_SHARE = 64,  /* the backlog is at most memory_cap divided by this */
+	SMALLER_CAP_SHARE = 16,  /* and at most the smaller memory_cap of another node divided by this */
 	SMALL_FRAME = 16 << 10,
 	TINY_FRAME = 1 << 10,    /* a submission of this size never waits if its connection has no other under way */
 };
+
+/* The bytes of entries that this peer can be given at once. It holds each entry several times, and cannot refuse one.
+ * The leader's own limits already suit a peer that has as much memory. */
+static uint64_t room_of(const struct node *n, const struct node_state *peer)
+{
+	const uint64_t own_cap = n->state.memory_cap;
+	const bool is_smaller = peer->memory_cap != 0 && (own_cap == 0 || peer->memory_cap < own_cap);
+	return is_smaller ? MAX_OF(peer->memory_cap / SMALLER_CAP_SHARE, (uint64_t)BACKLOG_MIN) : UINT64_MAX;
+}
 
 /* ---- Raft's messages ---- */
 
@@ -33,12 +43,12 @@ static struct node_link *entry_link(const struct node *n, struct node_link *cont
 	return best;
 }
 
-bool dispatch_takes(void *ctx, uint64_t to)
+bool dispatch_takes(void *ctx, uint64_t to, uint64_t in_flight)
 {
 	struct node_link *control = link_to(ctx, to), *l = entry_link(ctx, control);
 	if (l)
 		l->starved = link_entries_queued(l) > QUEUED_BYTES;
-	return l && !l->starved && !(control->state.flags & NODE_STUCK);
+	return l && !l->starved && !(control->state.flags & NODE_STUCK) && in_flight < room_of(ctx, &control->state);
 }
 
 void dispatch_resume(struct node *n)
@@ -120,7 +130,15 @@ bool dispatch_is_full(const struct node *n)
 static uint64_t backlog_limit(const struct node *n)
 {
 	/* The log holds the backlog once, and the link to each follower holds it several times more. */
-	const uint64_t limit = memory_bound(n->shard, majority_carries(n, BACKLOG_WINDOWS), BACKLOG_CAP_SHARE);
+	uint64_t limit = memory_bound(n->shard, majority_carries(n, BACKLOG_WINDOWS), BACKLOG_CAP_SHARE);
+
+	/* The whole backlog can become one entry. A member that has gone down will have to take that entry later. */
+	for (const struct peer *p = n->peers; p < n->peers + n->peer_count; p++) {
+		const uint64_t room = room_of(n, &p->last);
+		if (room < limit && roster_named(n, p->address.name) && !peer_is_foreign(n, p))
+			limit = room;
+	}
+
 	return MAX_OF(limit, (uint64_t)BACKLOG_MIN);
 }
 

@@ -2,7 +2,8 @@
  *
  * 1. Entries go over a bulk link, paced. Heartbeats, votes and answers go over the other link, which carries nothing large.
  * 2. A peer that has not announced NODE_PACES gets all of them over that other link, in order.
- * 3. A leader accepts no more work than the links to a majority carry in about one election timeout, plus one frame. */
+ * 3. A leader accepts no more work than the links to a majority carry in about one election timeout, plus one frame.
+ * 4. A node with a smaller memory_cap than the leader's bounds that work too, and what is on its way to that node. */
 #pragma once
 
 #include "broker/session/feature.h"
@@ -17,7 +18,7 @@ struct dispatch {
 };
 
 /* For struct log_group; ctx is the node. */
-bool dispatch_takes(void *ctx, uint64_t to);
+bool dispatch_takes(void *ctx, uint64_t to, uint64_t in_flight);
 void dispatch_send(void *ctx, const struct raft_message *m);
 void dispatch_resume(struct node *n); /* asks the log for more entries where a link has capacity again */
 

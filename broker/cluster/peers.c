@@ -217,6 +217,8 @@ void peers_send_state(struct node *n)
 	n->state.checkpoint = n->standing.checkpoint;
 	n->state.sum = n->standing.sum;
 	n->state.disk_free = stats.disk_free_bytes;
+	if (n->shard)
+		n->state.memory_cap = n->shard->config.memory_cap;
 	n->state.blobs_decided = n->standing.leads && n->shard->blobs ? desk_decided(n->shard->blobs) : 0;
 	n->state.blobs_index = copies_index(n);
 	history_fill_state(n);

@@ -18,7 +18,8 @@ struct log_group {
 	struct raft_members founders; /* a store that was alone begins with these; it is LOG_FOUNDER, and the only voter */
 	struct log_damage *damage;    /* damage.h; set by a log_open that fails with ERR_DAMAGED. May be NULL */
 	void *ctx;
-	bool (*takes)(void *ctx, uint64_t to);                 /* entries, now; log_resume when it does again */
+	/* Does it take an entry now, beside `in_flight` bytes? If not, the log asks again after its next answer or after log_resume. */
+	bool (*takes)(void *ctx, uint64_t to, uint64_t in_flight);
 	void (*send)(void *ctx, const struct raft_message *m); /* entry.bytes: a batch as on disk, without its padding */
 	void (*snapshot_needed)(void *ctx, uint64_t from);     /* only a snapshot helps: install.h */
 	uint64_t no_vote_until_ms;                             /* see struct raft_node_config */

@@ -198,7 +198,8 @@ bool member_read(void *ctx, uint64_t to, uint64_t index, struct raft_entry *out)
 	uint64_t back = log->index - index + 1;
 	/* Both nodes buffer what is in flight several times, so it shrinks with the batch, as it does in a small container. */
 	uint64_t flight_max = MIN_OF((uint64_t)MEMBER_FLIGHT_BYTES, MAX_OF((uint64_t)log->config.batch_bytes, MEMBER_FLIGHT_BYTES / 4u));
-	if (!group->takes(group->ctx, to) || bytes_between(log->member, raft_node_match(log->raft, to), index - 1) >= flight_max)
+	uint64_t in_flight = bytes_between(log->member, raft_node_match(log->raft, to), index - 1);
+	if (!group->takes(group->ctx, to, in_flight) || in_flight >= flight_max)
 		return false;
 	const uint8_t *batch = back <= log->cache.next - log->cache.first ? cache_at(log, log->cache.next - back)->data :
 			from_disk(log, to, index);

@@ -86,6 +86,7 @@ static enum err read(const hw::NodeState *m, struct node_state *out, char *)
 	out->sent_ms = m->sent_ms();
 	out->echo_ms = m->echo_ms();
 	out->confirmed_index = m->confirmed_index();
+	out->memory_cap = m->memory_cap();
 	read_report(m, &out->report);
 	read_elections(m, out);
 	copy_text(m->release(), out->release);
@@ -176,7 +177,8 @@ static void write(builder &b, const struct node_state *m)
 				     m->flags, m->format, release, urls, m->checkpoint, m->sum, settings, m->blobs_index, report,
 				     m->report.voters, m->report.may_lose, m->report.short_lists, m->time_ms, m->time_term,
 				     m->certificate.expires_ms, m->certificate.expired, m->subscriptions, m->history_gap_ms,
-				     m->purged_below, m->copy, names, elections, m->sent_ms, m->echo_ms, m->confirmed_index));
+				     m->purged_below, m->copy, names, elections, m->sent_ms, m->echo_ms, m->confirmed_index,
+				     m->memory_cap));
 }
 
 static void write(builder &b, const struct node_raft *m)

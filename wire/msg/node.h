@@ -88,7 +88,7 @@ struct node_state {
 	uint8_t names[NODE_NAMES_BYTES];
 	struct node_certificate certificate;
 	struct node_report report;
-	uint64_t sent_ms, echo_ms, confirmed_index;
+	uint64_t sent_ms, echo_ms, confirmed_index, memory_cap;
 	uint32_t election_count;
 	struct node_election elections[NODE_ELECTIONS];
 };

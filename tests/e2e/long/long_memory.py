@@ -468,6 +468,34 @@ def nodes_with_different_limits_form_a_cluster(scratch: pathlib.Path) -> None:
         equal([cluster.ready(name) for name in "abc"], [1000] * 3, "tasks")
 
 
+def a_leader_without_a_limit_keeps_its_batches_small_for_a_small_follower(scratch: pathlib.Path) -> None:
+    """A leader's next batch grows while its followers stall, and a follower holds each batch several times."""
+    mebibytes, tasks, size = LIMIT_MIB * 3 // 4, 2000, 100000
+    with boxes(scratch, mebibytes=mebibytes) as (box,):
+        cluster = Cluster(scratch, queue_retention="0s", cluster_election="5s")
+        del cluster.settings["segment_size"]
+        cluster.before = {"a": box.enter}
+        cluster.start().whole()
+        cluster.lead("c")
+
+        bench = cluster.beside("bench", "submit", "--producers", 6, "--count", tasks, "--size", size)
+
+        def has_ended_after_a_stall() -> bool:
+            for number in signal.SIGSTOP, signal.SIGCONT:
+                for name in "ab":
+                    cluster.nodes[name].process.send_signal(number)
+                time.sleep(0.15)
+            return bench.process.poll() is not None
+
+        wait_until(has_ended_after_a_stall, "the producers have ended", wait_s=300)
+        equal(bench.end(), 0, "the exit status of the producers")
+        equal(cluster.whole(), "c", "the leader")
+
+        cap, frame_max = (mebibytes << 20) // 2, 256 << 10
+        mean_batch = tasks * size // cluster.ask("stats")["log_batches_total"]
+        assert mean_batch < cap // 16 + frame_max, f"the mean batch has {mean_batch} bytes"
+
+
 def on_a_volume(directory: pathlib.Path) -> list[str]:
     """Goes in front of a command, which then has an ext4 file system of 1 GiB at `directory`."""
     image = directory.with_suffix(".img")
@@ -520,5 +548,6 @@ main([the_limit_is_shown, a_small_cap_alone_carries_work, delayed_tasks_of_many_
       large_payloads_for_consumers_that_do_not_read, many_good_clients_with_large_payloads_stay_connected,
       one_frame_of_events_feeds_many_queues_whose_tasks_expire, connections_that_each_send_half_a_large_frame,
       blobs_larger_than_the_memory, large_bodies_at_the_gateway, a_store_that_is_too_large_for_a_lowered_limit_is_named,
-      followers_survive_what_the_leader_accepts, nodes_with_different_limits_form_a_cluster, a_volume_of_a_gibibyte_fills_up_and_recovers,
+      followers_survive_what_the_leader_accepts, nodes_with_different_limits_form_a_cluster,
+      a_leader_without_a_limit_keeps_its_batches_small_for_a_small_follower, a_volume_of_a_gibibyte_fills_up_and_recovers,
       the_limit_of_open_files_may_be_small_or_huge])
