@@ -3,6 +3,7 @@
 A test program calls main(tests). Every process it starts listens on loopback alone and is gone when its test ends."""
 
 import contextlib
+import fcntl
 import functools
 import json
 import os
@@ -19,6 +20,7 @@ import time
 import traceback
 
 WAIT_S = 30
+LOG_PIPE_BYTES = 512 << 10
 BUILD = pathlib.Path(sys.argv[1]).absolute()
 HILLOCKD, HILLOCK, EXAMPLES = BUILD / "hillockd", BUILD / "hillock", BUILD
 RUN = pathlib.Path(__file__).resolve().with_name("run.py")  # runs another test program by its name
@@ -143,6 +145,12 @@ class Broker(Process):
         config = self.data.parent / f"{self.data.name}.conf"
         config.write_text("".join(f"{key} = {value}\n" for key, value in {**FAST, **settings}.items()))
         super().__init__([*before, HILLOCKD, *flags, "--data", data, "--config", config, "--listen", f"{SCHEME}://127.0.0.1:{port}"])
+
+        # Few tests read the log while they work, and a broker blocks when the pipe is full. Its routine lines fill an ordinary pipe in
+        # seven minutes. The kernel refuses a larger one to a user who has too many.
+        with contextlib.suppress(PermissionError):
+            fcntl.fcntl(self.process.stderr, fcntl.F_SETPIPE_SZ, LOG_PIPE_BYTES)
+
         self.port = int(self.wait_for(SCHEME + r"://127\.0\.0\.1:(\d+)\n", start_s).group(1))
         self.url = f"{SCHEME}://127.0.0.1:{self.port}"
 
