@@ -21,6 +21,7 @@ import traceback
 
 WAIT_S = 30
 LOG_PIPE_BYTES = 512 << 10
+F_SETPIPE_SZ = 1031  # the fcntl module has it only since Python 3.10, and some tests also run on 3.9
 BUILD = pathlib.Path(sys.argv[1]).absolute()
 HILLOCKD, HILLOCK, EXAMPLES = BUILD / "hillockd", BUILD / "hillock", BUILD
 RUN = pathlib.Path(__file__).resolve().with_name("run.py")  # runs another test program by its name
@@ -149,7 +150,7 @@ class Broker(Process):
         # Few tests read the log while they work, and a broker blocks when the pipe is full. Its routine lines fill an ordinary pipe in
         # seven minutes. The kernel refuses a larger one to a user who has too many.
         with contextlib.suppress(PermissionError):
-            fcntl.fcntl(self.process.stderr, fcntl.F_SETPIPE_SZ, LOG_PIPE_BYTES)
+            fcntl.fcntl(self.process.stderr, F_SETPIPE_SZ, LOG_PIPE_BYTES)
 
         self.port = int(self.wait_for(SCHEME + r"://127\.0\.0\.1:(\d+)\n", start_s).group(1))
         self.url = f"{SCHEME}://127.0.0.1:{self.port}"
