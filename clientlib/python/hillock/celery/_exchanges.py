@@ -12,6 +12,7 @@ import collections
 import contextlib
 import functools
 import json
+import math
 import re
 import secrets
 from collections.abc import AsyncIterator, Callable
@@ -19,7 +20,7 @@ from typing import NamedTuple
 
 from .._live import Event
 from .._loop import Stream
-from .._net._link import log
+from .._net._link import Part, log
 from ..client import Client
 from ..errors import Error, NotFound, Permission
 from ._address import digest, safe_name
@@ -73,14 +74,16 @@ class TemporaryQueue:
         self.overflowed = False
 
 
-class Exchanges:
+class Exchanges(Part):
     def __init__(self, client: Client, wake: Callable[[], None]) -> None:
+        super().__init__(client._link)
         self.client, self.wake = client, wake
         self.temporary: dict[str, TemporaryQueue] = {}
         self.bindings: dict[str, dict[str, Binding]] = {}  # by the digest of the exchange, and by event key
         self.follower: asyncio.Task[None] | None = None
         self.loaded_for: object = None  # a WELCOME. A reconnect can miss the removal of a binding, so it needs a new load
         self.loading = asyncio.Lock()
+        self.unread: Stream[Event] | None = None  # the subscription of a load that has not reached its end
         self.failure: Error | None = None  # the broker has ended a temporary queue's subscription
 
     def close(self) -> None:
@@ -106,21 +109,48 @@ class Exchanges:
         self.loaded_for = None
 
     async def load(self) -> None:
-        """The broker does not mark the end of the retained values, so this reads up to an event of its own."""
-        link = self.client._link
+        """Reads the bindings once in each connection. If that breaks meanwhile, it begins again, for as long as the timeout allows."""
+        link, give_up_at = self.link, math.inf
         async with self.loading:
             await link.ready(link.timeout)
-            if self.loaded_for is (welcome := link.welcome):
-                return
-            if self.follower:
-                self.follower.cancel()
-            events, mark = await self.client.subscribe(BINDINGS, retained=True, overflow="drop-oldest"), secrets.token_bytes(16)
+            while self.loaded_for is not link.welcome and not await self.read_bindings():
+                if link.loop.time() >= give_up_at:
+                    raise link.late("the bindings of the exchanges")
+                give_up_at = min(give_up_at, link.loop.time() + (link.timeout or math.inf))
+                await link.ready(link.timeout)
+
+    async def read_bindings(self) -> bool:
+        """The broker does not mark the end of the retained values, so this reads up to an event of its own.
+
+        Returns False if the connection has broken. It may have taken any of the events with it, and they do not come again."""
+        link, welcome, mark = self.link, self.link.welcome, secrets.token_bytes(16)
+        if self.follower:
+            self.follower.cancel()
+
+        events = await self.client.subscribe(BINDINGS, retained=True, overflow="drop-oldest")
+        is_same_connection = link.connection and link.welcome is welcome
+        if not is_same_connection:
+            events.close()
+            return False
+
+        self.unread = events
+        try:
             await self.client.publish(BINDINGS, mark)
             self.bindings, events.timeout = {}, link.timeout
-            while (event := await events.__anext__()).payload != mark:
+            async for event in events:
+                if event.payload == mark:
+                    events.timeout = None
+                    self.follower, self.loaded_for = link.loop.create_task(self.follow(events)), welcome
+                    return True
                 self.note(event.key, event.payload, "created" in event.headers)
-            events.timeout = None
-            self.follower, self.loaded_for = link.loop.create_task(self.follow(events)), welcome
+            return False
+        finally:
+            self.unread = None
+
+    def down(self, error: Error) -> None:
+        """Ends the wait for an event that may be lost."""
+        if self.unread:
+            self.unread.close()
 
     async def store(self, binding: Binding, bound: bool) -> None:
         payload = json.dumps(binding[:4]).encode() if bound else b""
@@ -205,7 +235,7 @@ class Exchanges:
             await self.store(binding._replace(created=not made_up and await self.create(binding.queue)), True)
         elif binding not in queue.readers:
             events = await self.client.subscribe(binding.event_pattern(), overflow="drop-oldest")
-            queue.readers[binding] = self.client._link.loop.create_task(self.read(queue, binding, events))
+            queue.readers[binding] = self.link.loop.create_task(self.read(queue, binding, events))
             queue.readers[binding].add_done_callback(lambda _: events.close())
 
     async def unbind(self, binding: Binding) -> None:
