@@ -139,7 +139,8 @@ class Live(Part):
             one.box.put(End())
             if one.kind == "Subscribe":
                 self.left.add(number)
-            if one.kind != "Publish":
+                self.unsubscribe(number)
+            elif one.kind != "Publish":
                 self.link.send("Un" + one.kind.lower(), {next(iter(one.values)): number})
 
     def up(self, moved: bool) -> None:
@@ -154,7 +155,14 @@ class Live(Part):
                 left = max(round((call.until - self.link.loop.time()) * 1000), 1)
                 self.link.send("Call", {**call.values, "first": call.number, "deadline_ms": left}, call.payload, call.number)
         for number in self.left:
-            self.link.send("Unsubscribe", {"subscription": number})
+            self.unsubscribe(number)
+
+    def unsubscribe(self, number: int) -> None:
+        self.link.send("Unsubscribe", {"subscription": number}, correlation=number)
+
+    def refused_unsubscribe(self, m: Table) -> None:
+        """The broker has forgotten the subscription, for example in a restart."""
+        self.left.discard(m["correlation"])
 
     def stands(self) -> bool:
         return any(one.kind != "Publish" for one in self.standing.values())
