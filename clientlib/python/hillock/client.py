@@ -577,10 +577,13 @@ class Client(TaskAdmin):
         queue_max: how many events can wait at the broker (default 0: the broker's setting).
         retained: first deliver the retained values that match (default False).
         descendants: also deliver the types that descend from this type (default False)."""
+        return await self._subscribe(pattern, overflow, queue_max=queue_max, retained=retained, descendants=descendants)
+
+    async def _subscribe(self, pattern: str, overflow: str, **fields: object) -> Stream[Event]:
+        """fields: further ones of the SUBSCRIBE frame."""
         await self._link.ready(self._link.timeout)
         number, one = self._live.begin("Subscribe", "subscription", {
-            "pattern": pattern, "overflow": _wire.ENUMS["Overflow"][_label("Overflow", overflow)], "credit": EVENT_CREDIT,
-            "queue_max": queue_max, "retained": retained, "descendants": descendants})
+            "pattern": pattern, "overflow": _wire.ENUMS["Overflow"][_label("Overflow", overflow)], "credit": EVENT_CREDIT, **fields})
         stream: Stream[Event] = Subscription(self, one.box, lambda _: number, lambda: self._live.end(number))
         await one.taken.get(self._link.timeout)
         return stream

@@ -29,6 +29,8 @@ from ._outage import until_accepted
 from ._store import Store, each
 
 BINDINGS = "celery.binding"
+# All bindings wait in the subscription's queue at once, and the next event would push out those that exceed its limits.
+LARGEST_QUEUE = {"queue_max": 1 << 20, "queue_bytes": 256 << 20}
 WAITING_MAX = 10_000  # messages in one temporary queue
 
 
@@ -109,7 +111,7 @@ class Exchanges(Part):
         self.loaded_for = None
 
     async def load(self) -> None:
-        """Reads the bindings once in each connection. If that breaks meanwhile, it begins again, for as long as the timeout allows."""
+        """Reads the bindings once in each connection. After the first break of one, it tries again for one more timeout."""
         link, give_up_at = self.link, math.inf
         async with self.loading:
             await link.ready(link.timeout)
@@ -127,7 +129,7 @@ class Exchanges(Part):
         if self.follower:
             self.follower.cancel()
 
-        events = await self.client.subscribe(BINDINGS, retained=True, overflow="drop-oldest")
+        events = await self.client._subscribe(BINDINGS, "drop-oldest", retained=True, **LARGEST_QUEUE)
         is_same_connection = link.connection and link.welcome is welcome
         if not is_same_connection:
             events.close()
