@@ -570,7 +570,7 @@ class Client(TaskAdmin):
 
     async def subscribe(self, pattern: str, *, overflow: str = "block", queue_max: int = 0, retained: bool = False,
                         descendants: bool = False) -> Stream[Event]:
-        """Subscribes to events. After it returns, no event is missed while the session lasts.
+        """Subscribes to events. After it returns, no event is missed while the connection lasts. A reconnect can lose some.
 
         pattern: a type, "PREFIX.*" or "*".
         overflow: what happens when the subscription is full: "block" (default), "drop-oldest", "drop-newest" or "reject".
