@@ -92,7 +92,7 @@ class Standing:
     payload: bytes
     box: Inbox
     taken: Inbox  # of a subscription: events may come before that
-    known: Any = None
+    known: Any = None  # of a subscription that the broker has accepted: how many events it has dropped
     copies: int = 0  # how often it was sent and not refused
     unless_header: str = ""  # of a subscription: events with this header are skipped
 
@@ -143,11 +143,14 @@ class Live(Part):
             elif one.kind != "Publish":
                 self.link.send("Un" + one.kind.lower(), {next(iter(one.values)): number})
 
+    def repeat(self, number: int, one: Standing) -> None:
+        credit = {"credit": max(EVENT_CREDIT - len(one.box.items), 1)} if one.kind == "Subscribe" else {}
+        self.link.send(one.kind, {**one.values, **credit}, one.payload, number)
+        one.copies += 1
+
     def up(self, moved: bool) -> None:
         for number, one in self.standing.items():
-            credit = {"credit": max(EVENT_CREDIT - len(one.box.items), 1)} if one.kind == "Subscribe" else {}
-            self.link.send(one.kind, {**one.values, **credit}, one.payload, number)
-            one.copies += 1
+            self.repeat(number, one)
         for call in self.patient.values():
             if call.returned:
                 call.number = next(self.call_numbers)
@@ -261,6 +264,13 @@ class Live(Part):
         one.box, one.unless_header = box, unless_header
         return number, one
 
+    async def set_limits(self, subscription: Standing, limits: Table) -> None:
+        """Changes the limits of its queue. The answer brings the count of dropped events up to date."""
+        subscription.values |= limits
+        subscription.taken = self.link.inbox(AWAITED["Subscribe"][1])
+        self.repeat(subscription.values["subscription"], subscription)
+        await subscription.taken.get(self.link.timeout)
+
     async def is_wanted(self, type: str, timeout: float) -> bool:
         """By another session; in doubt it is. The broker need not answer the query, so a PING goes behind it."""
         await self.link.ready(timeout)
@@ -302,9 +312,10 @@ class Live(Part):
         if m["code"] or m["ended"]:
             self.left.discard(m["subscription"])
             self.refused_watch(m)
-        elif (one := self.standing.get(m["subscription"])) and one.known is None:
-            one.known = 0
-            one.taken.put(None)
+        elif one := self.standing.get(m["subscription"]):
+            one.known = max(one.known or 0, m["dropped"])
+            if not one.taken.items:
+                one.taken.put(None)
 
     def on_events(self, m: Table) -> None:
         one = self.standing.get(m["correlation"])

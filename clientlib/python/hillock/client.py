@@ -18,7 +18,7 @@ from ._aliases import either
 from ._batching import Batcher, Batching
 from ._blobs import BLOB, Blob, Blobs, File, Payload
 from ._job import Context, Job
-from ._live import EVENT_CREDIT, Event, Holder, Live, params_text
+from ._live import EVENT_CREDIT, Event, Holder, Live, Standing, params_text
 from ._loop import End, Inbox, Loop, Stream
 from ._loops._background import keep_running
 from ._net import _wire
@@ -570,23 +570,24 @@ class Client(TaskAdmin):
 
     async def subscribe(self, pattern: str, *, overflow: str = "block", queue_max: int = 0, retained: bool = False,
                         descendants: bool = False) -> Stream[Event]:
-        """Subscribes to events. After it returns, no event is missed while the connection lasts. A reconnect can lose some.
+        """Subscribes to events. After it returns, only an overflow or a broken connection can lose one.
 
         pattern: a type, "PREFIX.*" or "*".
         overflow: what happens when the subscription is full: "block" (default), "drop-oldest", "drop-newest" or "reject".
         queue_max: how many events can wait at the broker (default 0: the broker's setting).
         retained: first deliver the retained values that match (default False).
         descendants: also deliver the types that descend from this type (default False)."""
-        return await self._subscribe(pattern, overflow, queue_max=queue_max, retained=retained, descendants=descendants)
+        stream, _ = await self._subscribe(pattern, overflow, queue_max=queue_max, retained=retained, descendants=descendants)
+        return stream
 
-    async def _subscribe(self, pattern: str, overflow: str, **fields: object) -> Stream[Event]:
+    async def _subscribe(self, pattern: str, overflow: str, **fields: object) -> tuple[Stream[Event], Standing]:
         """fields: further ones of the SUBSCRIBE frame."""
         await self._link.ready(self._link.timeout)
         number, one = self._live.begin("Subscribe", "subscription", {
             "pattern": pattern, "overflow": _wire.ENUMS["Overflow"][_label("Overflow", overflow)], "credit": EVENT_CREDIT, **fields})
         stream: Stream[Event] = Subscription(self, one.box, lambda _: number, lambda: self._live.end(number))
         await one.taken.get(self._link.timeout)
-        return stream
+        return stream, one
 
     # ---- blobs: the timeout is for each piece
 

@@ -10,8 +10,8 @@ import logging
 import math
 from unittest import mock
 
-from broker import equal, main
-from celery_site import Site, hillock, kombu, raises
+from broker import Broker, equal, main
+from celery_site import WAIT_S, Site, eventually, hillock, kombu, raises
 from proxy import Proxy
 
 NEWS = kombu.Exchange("news", "fanout")
@@ -97,24 +97,77 @@ def a_restart_of_the_broker_meanwhile_leaves_no_warning_behind(scratch):
         equal([call for call in warning.call_args_list if "reconnecting" not in call.args[0]], [], "other warnings than of the reconnect")
 
 
+async def bind_others(url, numbers):
+    """Each binding takes about 1 KiB."""
+    bindings = [exchanges.Binding("other", "topic", f"{number}." + "x" * 900, "other") for number in numbers]
+    async with hillock.Client(url) as client:
+        for start in range(0, len(bindings), 500):
+            await asyncio.gather(*(client.publish(exchanges.BINDINGS, json.dumps(one[:4]), key=one.event_key(), retain=True)
+                                   for one in bindings[start:start + 500]))
+
+
+def count_bindings(connection):
+    session = connection.default_channel.session
+    session.run(session.exchanges.load())
+    return sum(map(len, session.exchanges.bindings.values()))
+
+
 def no_binding_is_left_out_of_a_long_list(scratch):
     """Their number and their size both exceed the default limits of a subscription's queue."""
-    async def bind_others(url):
-        async with hillock.Client(url) as client:
-            for start in range(0, 12_000, 500):
-                others = [exchanges.Binding("other", "topic", f"{n}." + "x" * 900, "other") for n in range(start, start + 500)]
-                await asyncio.gather(*(client.publish(exchanges.BINDINGS, json.dumps(one[:4]), key=one.event_key(), retain=True)
-                                       for one in others))
+    with Site(scratch) as site, site.connection() as connection:
+        asyncio.run(bind_others(site.broker.url, range(12_000)))
+        equal(count_bindings(connection), 12_000, "bindings")
 
-    with Site(scratch) as site:
-        asyncio.run(bind_others(site.broker.url))
 
-        with site.connection() as connection:
-            session = connection.channel().session
-            session.run(session.exchanges.load())
-            equal(sum(map(len, session.exchanges.bindings.values())), 12_000, "bindings")
+def a_list_with_dropped_bindings_is_read_again(scratch):
+    """A broker that is short of buffers drops events from any queue. Here a small queue has that effect, in the first read."""
+    limits = iter([{"queue_max": 10}])
+    subscribe = hillock.Client._subscribe
+
+    def with_small_first_queue(client, pattern, overflow, **fields):
+        return subscribe(client, pattern, overflow, **fields | next(limits, {}))
+
+    with Site(scratch) as site, site.connection() as connection:
+        asyncio.run(bind_others(site.broker.url, range(1000)))
+        with mock.patch.object(hillock.Client, "_subscribe", with_small_first_queue):
+            equal(count_bindings(connection), 1000, "bindings")
+
+
+def a_paused_publisher_leaves_buffers_for_others_and_catches_up(scratch):
+    """The events of the redeclarations would fill the half of the buffers that events may use."""
+    broker = Broker(scratch / "data", heartbeat="10m", buffers_max="40MiB")
+    with Site(scratch, broker) as site, site.connection() as paused, site.connection() as other:
+        equal(count_bindings(paused), 0, "bindings at first")
+        link = paused.default_channel.session.client._link
+
+        # It sends nothing, so it grants no more credit.
+        with mock.patch.object(link, "send"):
+            asyncio.run(bind_others(broker.url, [*range(1000), *[0] * 24_000]))
+            equal(count_bindings(other), 1000, "bindings of another publisher")
+
+        eventually(lambda: count_bindings(paused) == 1000, "the bindings that the paused publisher has missed")
+
+
+def drops_during_an_outage_are_counted(scratch):
+    """The publisher relies on that count. More events come than the subscriber has credit for."""
+    broker = Broker(scratch / "data", session_grace="10m")
+
+    async def count_of_last_event(proxy):
+        async with hillock.Client(proxy.url) as subscriber, hillock.Client(broker.url) as sender:
+            events = await subscriber.subscribe("news", overflow="drop-oldest", queue_max=1)
+            proxy.down = True
+            proxy.cut()
+            await asyncio.gather(*(sender.publish("news", b"a") for _ in range(500)))
+
+            proxy.restore()
+            events.timeout = WAIT_S
+            return (await events.__anext__()).dropped
+
+    with contextlib.closing(Proxy(broker.port)) as proxy:
+        equal(asyncio.run(count_of_last_event(proxy)) > 0, True, "the event tells of drops")
 
 
 main([a_message_is_routed_if_the_last_event_is_lost, a_message_is_routed_if_the_subscription_loses_its_first_events,
       a_publisher_gives_up_if_every_connection_breaks, a_restart_of_the_broker_meanwhile_leaves_no_warning_behind,
-      no_binding_is_left_out_of_a_long_list])
+      no_binding_is_left_out_of_a_long_list, a_list_with_dropped_bindings_is_read_again,
+      a_paused_publisher_leaves_buffers_for_others_and_catches_up, drops_during_an_outage_are_counted])

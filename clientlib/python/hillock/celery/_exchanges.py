@@ -18,7 +18,7 @@ import secrets
 from collections.abc import AsyncIterator, Callable
 from typing import NamedTuple
 
-from .._live import Event
+from .._live import Event, Standing
 from .._loop import Stream
 from .._net._link import Part, log
 from ..client import Client
@@ -31,6 +31,7 @@ from ._store import Store, each
 BINDINGS = "celery.binding"
 # All bindings wait in the subscription's queue at once, and the next event would push out those that exceed its limits.
 LARGEST_QUEUE = {"queue_max": 1 << 20, "queue_bytes": 256 << 20}
+DEFAULT_QUEUE = {"queue_max": 0, "queue_bytes": 0}  # after the read, so that a paused process cannot take the broker's buffers
 WAITING_MAX = 10_000  # messages in one temporary queue
 
 
@@ -82,10 +83,11 @@ class Exchanges(Part):
         self.client, self.wake = client, wake
         self.temporary: dict[str, TemporaryQueue] = {}
         self.bindings: dict[str, dict[str, Binding]] = {}  # by the digest of the exchange, and by event key
+        self.subscription: Standing | None = None  # to the bindings
         self.follower: asyncio.Task[None] | None = None
         self.loaded_for: object = None  # a WELCOME. A reconnect can miss the removal of a binding, so it needs a new load
         self.loading = asyncio.Lock()
-        self.unread: Stream[Event] | None = None  # the subscription of a load that has not reached its end
+        self.unread: Stream[Event] | None = None  # the events of a read that has not reached its end
         self.failure: Error | None = None  # the broker has ended a temporary queue's subscription
 
     def close(self) -> None:
@@ -110,44 +112,54 @@ class Exchanges(Part):
                 self.note(event.key, event.payload, "created" in event.headers)
         self.loaded_for = None
 
+    def has_all_events(self, welcome: object) -> bool:
+        """True if the connection of that WELCOME still stands, and the broker has dropped no event of the subscription."""
+        is_same_connection = self.link.connection and self.link.welcome is welcome
+        return bool(is_same_connection and self.subscription and not self.subscription.known)
+
     async def load(self) -> None:
-        """Reads the bindings once in each connection. After the first break of one, it tries again for one more timeout."""
+        """Reads the bindings, unless they are known. A read that loses events is repeated, until the timeout after the first loss."""
         link, give_up_at = self.link, math.inf
         async with self.loading:
             await link.ready(link.timeout)
-            while self.loaded_for is not link.welcome and not await self.read_bindings():
+            while not self.has_all_events(self.loaded_for) and not await self.read_bindings():
                 if link.loop.time() >= give_up_at:
                     raise link.late("the bindings of the exchanges")
                 give_up_at = min(give_up_at, link.loop.time() + (link.timeout or math.inf))
                 await link.ready(link.timeout)
 
     async def read_bindings(self) -> bool:
-        """The broker does not mark the end of the retained values, so this reads up to an event of its own.
-
-        Returns False if the connection has broken. It may have taken any of the events with it, and they do not come again."""
-        link, welcome, mark = self.link, self.link.welcome, secrets.token_bytes(16)
+        """Returns False if some may be missing."""
+        welcome, self.loaded_for = self.link.welcome, None
         if self.follower:
             self.follower.cancel()
 
-        events = await self.client._subscribe(BINDINGS, "drop-oldest", retained=True, **LARGEST_QUEUE)
-        is_same_connection = link.connection and link.welcome is welcome
-        if not is_same_connection:
-            events.close()
-            return False
+        events, self.subscription = await self.client._subscribe(BINDINGS, "drop-oldest", retained=True, **LARGEST_QUEUE)
+        with contextlib.ExitStack() as unless_complete:
+            unless_complete.enter_context(events)
+            if self.has_all_events(welcome):
+                await self.read_retained(events)
+            if self.has_all_events(welcome):
+                await self.client._live.set_limits(self.subscription, DEFAULT_QUEUE)
+            if not self.has_all_events(welcome):
+                return False
+            unless_complete.pop_all()
 
-        self.unread = events
+        self.follower, self.loaded_for = self.link.loop.create_task(self.follow(events)), welcome
+        return True
+
+    async def read_retained(self, events: Stream[Event]) -> None:
+        """The broker does not mark the end of the retained values, so this reads up to an event of its own, or the connection's end."""
+        mark, self.unread = secrets.token_bytes(16), events
         try:
             await self.client.publish(BINDINGS, mark)
-            self.bindings, events.timeout = {}, link.timeout
+            self.bindings, events.timeout = {}, self.link.timeout
             async for event in events:
                 if event.payload == mark:
-                    events.timeout = None
-                    self.follower, self.loaded_for = link.loop.create_task(self.follow(events)), welcome
-                    return True
+                    break
                 self.note(event.key, event.payload, "created" in event.headers)
-            return False
         finally:
-            self.unread = None
+            self.unread, events.timeout = None, None
 
     def down(self, error: Error) -> None:
         """Ends the wait for an event that may be lost."""
