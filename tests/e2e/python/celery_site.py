@@ -7,8 +7,10 @@ import importlib.util
 import json
 import os
 import pathlib
+import signal
 import socket
 import sys
+import threading
 
 from broker import RUN, Broker, Process, wait_until
 from package import python_with
@@ -21,6 +23,29 @@ WAIT_S = 60
 celery, kombu, tasks = map(importlib.import_module, ("celery", "kombu", "celery_app"))
 hillock = importlib.import_module("hillock")
 eventually = functools.partial(wait_until, wait_s=WAIT_S)
+
+
+class Worker(Process):
+    END_S = 300
+
+    def end(self, number=None):
+        """If a process of the worker does not end, the error has the stacks of all its threads."""
+        hangs = threading.Event()
+
+        def abort():
+            hangs.set()
+            os.killpg(self.process.pid, signal.SIGABRT)
+
+        watchdog = threading.Timer(self.END_S, abort)
+        watchdog.start()
+        try:
+            status = super().end(number)
+        finally:
+            watchdog.cancel()
+
+        if hangs.is_set():
+            raise AssertionError(f"{self.process.args} has not ended within {self.END_S} s:\n{self.text}")
+        return status
 
 
 class Site:
@@ -41,9 +66,9 @@ class Site:
 
     def worker(self, *args, name="w"):
         path = os.pathsep.join((os.environ["PYTHONPATH"], str(pathlib.Path(__file__).resolve().parent)))
-        return Process([sys.executable, "-m", "celery", "-A", "celery_app", "worker", "--hostname", f"{name}@test", "--concurrency", 2,
-                        "--logfile", f"{name}.log", *(args or ["--without-mingle"])], cwd=self.scratch,
-                       env={**os.environ, "PYTHONPATH": path, "SITE_SETTINGS": json.dumps(self.settings), "C_FORCE_ROOT": "1"})
+        variables = {"PYTHONPATH": path, "PYTHONFAULTHANDLER": "1", "SITE_SETTINGS": json.dumps(self.settings), "C_FORCE_ROOT": "1"}
+        return Worker([sys.executable, "-m", "celery", "-A", "celery_app", "worker", "--hostname", f"{name}@test", "--concurrency", 2,
+                       "--logfile", f"{name}.log", *(args or ["--without-mingle"])], cwd=self.scratch, env=os.environ | variables)
 
     def crash_broker(self, **settings):
         self.broker.kill_group()
