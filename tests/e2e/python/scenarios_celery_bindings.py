@@ -1,4 +1,4 @@
-"""How a Celery publisher reads the bindings of the exchanges: many of them, and on a connection that breaks meanwhile.
+"""How a Celery publisher reads the bindings of the exchanges: many of them, on a connection that breaks, and with full buffers.
 
 Usage: run.py scenarios_celery_bindings BUILD_DIR [TEST...]"""
 
@@ -8,6 +8,7 @@ import importlib
 import json
 import logging
 import math
+import time
 from unittest import mock
 
 from broker import Broker, equal, main
@@ -17,7 +18,8 @@ from proxy import Proxy
 NEWS = kombu.Exchange("news", "fanout")
 QUEUES = "first", "second"
 exchanges = importlib.import_module("hillock.celery._exchanges")
-Live = importlib.import_module("hillock._live").Live
+live = importlib.import_module("hillock._live")
+Live = live.Live
 
 
 @contextlib.contextmanager
@@ -148,6 +150,86 @@ def a_paused_publisher_leaves_buffers_for_others_and_catches_up(scratch):
         eventually(lambda: count_bindings(paused) == 1000, "the bindings that the paused publisher has missed")
 
 
+def ping(site, connection):
+    """With a pool of producers, Celery would send it on another connection."""
+    site.app.control.mailbox.producer_pool = None
+    site.app.control.broadcast("ping", connection=connection)
+
+
+async def fill_event_buffers(url, sender):
+    """Returns the client whose unread subscriptions hold the buffers."""
+    slow = hillock.Client(url)
+    slow.unread = [await slow.subscribe(f"slow{number}", overflow="drop-oldest") for number in range(4)]
+
+    # Without credit, no event can leave the buffers later.
+    await asyncio.gather(*(sender.publish(f"slow{number % 4}", b"x") for number in range(4 * live.EVENT_CREDIT)))
+
+    for _ in range(100):
+        await asyncio.gather(*(sender.publish(f"slow{number % 4}", b"x" * 15_000) for number in range(400)))
+        try:
+            (await sender.subscribe("none", retained=True)).close()
+        except hillock.Error as error:
+            equal(error.name, "RESOURCE_EXHAUSTED", "the refusal")
+            return slow
+    raise AssertionError("the buffers have not become full")
+
+
+def with_full_buffers_only_messages_that_must_be_stored_wait(scratch):
+    broker = Broker(scratch / "data", heartbeat="10m", buffers_max="40MiB")
+
+    def publish(**options):
+        kombu.Producer(connection.default_channel, NEWS, auto_declare=False).publish("a", **options)
+
+    def use_remote_control_and_events():
+        ping(site, connection)
+        site.app.events.Dispatcher(connection).send("worker-heartbeat")
+        session.run(session.exchanges.bound_queues())  # as a revoke does
+
+    async def check():
+        async with hillock.Client(broker.url) as sender:
+            slow = await fill_event_buffers(broker.url, sender)
+            with mock.patch.object(session.client._link, "send"):
+                await bind_others(broker.url, [0] * 1000)
+            await asyncio.to_thread(eventually, lambda: publish(delivery_mode="transient") or warning.called, "the warning of drops")
+
+            await asyncio.to_thread(use_remote_control_and_events)
+            sent = site.queue("first")["ready"]
+
+            task = asyncio.create_task(asyncio.to_thread(publish, delivery_mode="transient", headers={"id": "a-task"}))
+            done, _ = await asyncio.wait([task], timeout=1.5)
+            equal((done, site.queue("first")["ready"]), (set(), sent), "a task that was sent although a binding may be missing")
+
+            await slow.close()
+            await task
+            equal(site.queue("first")["ready"], sent + 1, "the messages once the buffers have room")
+
+    with Site(scratch, broker) as site, kombu.Connection(site.url, transport_options={"timeout": WAIT_S}) as connection:
+        kombu.Queue("first", NEWS)(connection).declare()
+        publish()
+        session = connection.default_channel.session
+        with mock.patch.object(logging.getLogger("hillock"), "warning") as warning:
+            asyncio.run(check())
+        equal(warning.call_count, 1, "warnings")
+
+
+def a_list_that_is_always_short_is_read_once_a_second(scratch):
+    reads = []
+    subscribe = hillock.Client._subscribe
+
+    def with_small_queue(client, pattern, overflow, **fields):
+        reads.append(time.monotonic())
+        return subscribe(client, pattern, overflow, **fields | {"queue_max": 10})
+
+    with Site(scratch) as site, kombu.Connection(site.url, transport_options={"timeout": 5}) as connection:
+        asyncio.run(bind_others(site.broker.url, range(1000)))
+        with mock.patch.object(hillock.Client, "_subscribe", with_small_queue):
+            ping(site, connection)
+            with raises(hillock.Error, "buffers_max"):
+                count_bindings(connection)
+
+        equal(min(later - earlier for earlier, later in zip(reads, reads[1:])) > 0.9, True, f"pauses between the reads at {reads}")
+
+
 def drops_during_an_outage_are_counted(scratch):
     """The publisher relies on that count. More events come than the subscriber has credit for."""
     broker = Broker(scratch / "data", session_grace="10m")
@@ -170,4 +252,5 @@ def drops_during_an_outage_are_counted(scratch):
 main([a_message_is_routed_if_the_last_event_is_lost, a_message_is_routed_if_the_subscription_loses_its_first_events,
       a_publisher_gives_up_if_every_connection_breaks, a_restart_of_the_broker_meanwhile_leaves_no_warning_behind,
       no_binding_is_left_out_of_a_long_list, a_list_with_dropped_bindings_is_read_again,
-      a_paused_publisher_leaves_buffers_for_others_and_catches_up, drops_during_an_outage_are_counted])
+      a_paused_publisher_leaves_buffers_for_others_and_catches_up, with_full_buffers_only_messages_that_must_be_stored_wait,
+      a_list_that_is_always_short_is_read_once_a_second, drops_during_an_outage_are_counted])

@@ -22,16 +22,17 @@ from .._live import Event, Standing
 from .._loop import Stream
 from .._net._link import Part, log
 from ..client import Client
-from ..errors import Error, NotFound, Permission
+from ..errors import Error, NotFound, Permission, error_of
 from ._address import digest, safe_name
 from ._leases import Feed
-from ._outage import until_accepted
+from ._outage import REFUSED_S, until_accepted
 from ._store import Store, each
 
 BINDINGS = "celery.binding"
 # All bindings wait in the subscription's queue at once, and the next event would push out those that exceed its limits.
 LARGEST_QUEUE = {"queue_max": 1 << 20, "queue_bytes": 256 << 20}
 DEFAULT_QUEUE = {"queue_max": 0, "queue_bytes": 0}  # after the read, so that a paused process cannot take the broker's buffers
+DROPPED = "the broker has dropped some bindings, because undelivered events fill this principal's share of buffers_max"
 WAITING_MAX = 10_000  # messages in one temporary queue
 
 
@@ -87,6 +88,8 @@ class Exchanges(Part):
         self.follower: asyncio.Task[None] | None = None
         self.loaded_for: object = None  # a WELCOME. A reconnect can miss the removal of a binding, so it needs a new load
         self.loading = asyncio.Lock()
+        self.shortage: Error | None = None  # the broker had no room for the last read
+        self.next_read_at: float = 0
         self.unread: Stream[Event] | None = None  # the events of a read that has not reached its end
         self.failure: Error | None = None  # the broker has ended a temporary queue's subscription
 
@@ -117,16 +120,46 @@ class Exchanges(Part):
         is_same_connection = self.link.connection and self.link.welcome is welcome
         return bool(is_same_connection and self.subscription and not self.subscription.known)
 
-    async def load(self) -> None:
-        """Reads the bindings, unless they are known. A read that loses events is repeated, until the timeout after the first loss."""
+    async def load(self, may_be_short: bool = False) -> None:
+        """Reads the bindings, unless they are known. A read that loses events is repeated, until the timeout after the first loss.
+
+        may_be_short: if the broker lacks the buffers to send them all, go on with those that are known."""
         link, give_up_at = self.link, math.inf
+        while not await self.try_to_load():
+            if self.shortage and may_be_short:
+                return
+            if link.loop.time() >= give_up_at:
+                raise self.shortage or link.late("the bindings of the exchanges")
+
+            give_up_at = min(give_up_at, link.loop.time() + (link.timeout or math.inf))
+            await asyncio.sleep(max(self.next_read_at - link.loop.time(), 0))
+
+    async def try_to_load(self) -> bool:
         async with self.loading:
-            await link.ready(link.timeout)
-            while not self.has_all_events(self.loaded_for) and not await self.read_bindings():
-                if link.loop.time() >= give_up_at:
-                    raise link.late("the bindings of the exchanges")
-                give_up_at = min(give_up_at, link.loop.time() + (link.timeout or math.inf))
-                await link.ready(link.timeout)
+            await self.link.ready(self.link.timeout)
+            if self.has_all_events(self.loaded_for):
+                return True
+            if self.link.loop.time() < self.next_read_at:
+                return False
+
+            try:
+                is_whole = await self.read_bindings()
+            except Error as error:
+                # Before the first read, nothing is known to go on with.
+                if error.name != "RESOURCE_EXHAUSTED" or not self.subscription:
+                    raise
+                self.set_shortage(error)
+                return False
+
+            has_drops = self.subscription and self.subscription.known
+            self.set_shortage(error_of("ResourceExhausted", DROPPED) if has_drops else None)
+            return is_whole
+
+    def set_shortage(self, error: Error | None) -> None:
+        """Each read takes more of the broker's buffers, so a shortage is followed by a pause."""
+        if error and not self.shortage:
+            log.warning("cannot read all bindings of the exchanges: %s", error)
+        self.shortage, self.next_read_at = error, self.link.loop.time() + REFUSED_S if error else 0
 
     async def read_bindings(self) -> bool:
         """Returns False if some may be missing."""
@@ -137,6 +170,7 @@ class Exchanges(Part):
         events, self.subscription = await self.client._subscribe(BINDINGS, "drop-oldest", retained=True, **LARGEST_QUEUE)
         with contextlib.ExitStack() as unless_complete:
             unless_complete.enter_context(events)
+            unless_complete.callback(self.keep, self.bindings)
             if self.has_all_events(welcome):
                 await self.read_retained(events)
             if self.has_all_events(welcome):
@@ -147,6 +181,11 @@ class Exchanges(Part):
 
         self.follower, self.loaded_for = self.link.loop.create_task(self.follow(events)), welcome
         return True
+
+    def keep(self, earlier: dict[str, dict[str, Binding]]) -> None:
+        """A binding that a short list lacks may still exist."""
+        for exchange, table in earlier.items():
+            self.bindings[exchange] = table | self.bindings.get(exchange, {})
 
     async def read_retained(self, events: Stream[Event]) -> None:
         """The broker does not mark the end of the retained values, so this reads up to an event of its own, or the connection's end."""
@@ -209,11 +248,11 @@ class Exchanges(Part):
 
     async def bound_queues(self) -> set[str]:
         """The stored queues that any producer or worker has declared."""
-        await self.load()
+        await self.load(may_be_short=True)
         return {one.queue for table in self.bindings.values() for one in table.values()}
 
-    async def stored_queues(self, exchange: str, routing_key: str) -> set[str]:
-        await self.load()
+    async def stored_queues(self, exchange: str, routing_key: str, may_be_short: bool) -> set[str]:
+        await self.load(may_be_short)
         matching = [one for one in self.bindings.get(digest(exchange), {}).values() if one.matches(routing_key)]
         return {one.queue for one, current in zip(matching, await each(self.is_current, matching)) if current}
 

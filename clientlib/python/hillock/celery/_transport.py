@@ -24,6 +24,7 @@ from amqp.protocol import queue_declare_ok_t
 from celery import current_app, current_task
 from celery.backends.rpc import RPCBackend
 from celery.exceptions import ImproperlyConfigured
+from kombu.entity import TRANSIENT_DELIVERY_MODE
 from kombu.exceptions import ChannelError, OperationalError
 from kombu.transport import virtual
 from kombu.utils.json import dumps, loads
@@ -153,6 +154,9 @@ class Channel(virtual.Channel):
         self.session.run(self.session.exchanges.unbind_all(lambda binding: binding.exchange == exchange))
         self.state.exchanges.pop(exchange, None)
 
+    def _is_durable(self, exchange: str) -> bool:
+        return bool(self.state.exchanges.get(exchange, {}).get("durable", True))
+
     def queue_declare(self, queue: str | None = None, passive: bool = False, exclusive: bool = False, auto_delete: bool = False,
                       **_: Any) -> Any:
         queue = queue or f"amq.gen-{uuid.uuid4()}"
@@ -195,7 +199,7 @@ class Channel(virtual.Channel):
         """For a short-lived queue. Celery sends to the queues of a direct exchange by name, and workers share a queue of tasks."""
         has_tasks = binding.queue in current_app.amqp.queues
         if binding.kind == "direct":
-            return has_tasks or bool(self.state.exchanges.get(binding.exchange, {}).get("durable", True))
+            return has_tasks or self._is_durable(binding.exchange)
         return has_tasks and binding.kind == "topic" and not exclusive
 
     def queue_unbind(self, queue: str, exchange: str = "", routing_key: str = "", arguments: object = None, **_: Any) -> None:
@@ -240,6 +244,10 @@ class Channel(virtual.Channel):
 
     # ---- publishing
 
+    def _is_transient(self, message: Table, exchange: str) -> bool:
+        """Celery's events and remote control are. They must go out also when the broker cannot tell all bindings."""
+        return message["properties"].get("delivery_mode") == TRANSIENT_DELIVERY_MODE or not self._is_durable(exchange)
+
     def basic_publish(self, message: Table, exchange: str, routing_key: str, **_: Any) -> None:
         self._inplace_augment_message(message, exchange, routing_key)
         session, payload, headers, once = self.session, dumps(message).encode(), message["headers"], SEND_ONCE.get()
@@ -247,6 +255,7 @@ class Channel(virtual.Channel):
         options: Table = {"priority": self._get_message_priority(message), "delay": _delay(headers), "retention": 0, "inherit": False,
                           "max_attempts": ATTEMPTS_MAX, "headers": headers_for(task_id)}
         reply = None if task_id or exchange else _reply_of(message, routing_key)
+        is_transient = not task_id and self._is_transient(message, exchange)
 
         async def submit(queue: str) -> None:
             if reply:
@@ -256,7 +265,8 @@ class Channel(virtual.Channel):
             await (until_accepted(send) if task_id else send())
 
         async def route() -> None:
-            queues = await session.exchanges.stored_queues(exchange, routing_key or "")
+            find = functools.partial(session.exchanges.stored_queues, exchange, routing_key or "", may_be_short=is_transient)
+            queues = await (until_accepted(find) if task_id else find())
             await asyncio.gather(session.exchanges.broadcast(exchange, routing_key or "", payload), *map(submit, queues))
         # A worker's own events must not block its event loop during an outage. Celery buffers them, and does not retry this error.
         own_event, link = in_worker() and not current_task and exchange == current_app.conf.event_exchange, session.client._link
