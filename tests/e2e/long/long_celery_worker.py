@@ -369,10 +369,20 @@ def the_main_process_answers_health_probes(scratch: Path) -> None:
             equal((worker.end(), probe(port, "/healthz")), (0, (0, "")), "the exit status, and the port")
 
 
+def a_signal_that_comes_in_a_finalizer_ends_the_worker(scratch: Path) -> None:
+    with Site(scratch) as site:
+        for number in signal.SIGTERM, signal.SIGINT, signal.SIGQUIT:
+            worker = start(site, number.name, "--pool", "gevent")
+            tasks.signal_in_finalizer.delay(int(number))
+            worker.process.wait(WAIT_S)
+            equal(site.runs(f"signal-{int(number)}"), 1, "runs of the task that sends the signal")
+
+
 main([a_running_task_is_not_failed_when_a_crash_delivers_it_again, the_outcome_of_a_forgotten_lease_outlasts_its_worker,
       an_operator_can_retry_a_task_that_the_broker_has_ended, a_drained_worker_stays_drained, worker_stop_is_a_warm_shutdown,
       sigterm_returns_prefetched_tasks_before_the_running_one_ends, prefetched_tasks_of_a_killed_worker_count_no_failure,
       a_task_that_a_process_has_not_accepted_at_a_shutdown_runs_once, a_cold_shutdown_fails_a_running_at_most_once_task,
       an_at_most_once_task_is_requeued_only_if_it_asks_for_that,
       queues_share_the_slots_by_priority, a_task_knows_its_last_attempt, the_main_process_answers_health_probes,
-      inspect_and_worker_ls_show_a_worker_as_celery_does, a_worker_without_prefetch_holds_only_what_it_runs])
+      inspect_and_worker_ls_show_a_worker_as_celery_does, a_worker_without_prefetch_holds_only_what_it_runs,
+      a_signal_that_comes_in_a_finalizer_ends_the_worker])

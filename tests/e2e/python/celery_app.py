@@ -146,6 +146,17 @@ def fork_and_keep_gil(name):
     return keep_gil(name)
 
 
+@shared_task(name="signal_in_finalizer")
+def signal_in_finalizer(number):
+    """Python ignores an exception in a finalizer, also one that a signal's handler raises there."""
+    class Signaller:
+        def __del__(self):
+            signal.raise_signal(number)
+
+    record(f"signal-{number}")
+    Signaller()
+
+
 @control_command()
 def hang(state, name):
     keep_gil(name)

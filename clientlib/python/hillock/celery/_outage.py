@@ -62,6 +62,18 @@ def on_worker_shutting_down(**_: object) -> None:
         function()
 
 
+def keep_request_to_stop(how: str = "", exitcode: int = 0, **_: object) -> None:
+    """With gevent, Celery 5.2 only raises an exception in the signal's handler, which Python ignores if a finalizer was running.
+
+    Later versions set these flags themselves."""
+    from celery.worker import state
+
+    if how == "Warm":
+        state.should_stop = exitcode
+    elif how == "Cold":
+        state.should_terminate = exitcode
+
+
 def in_worker() -> bool:
     return bool(_stop[0])
 
