@@ -378,6 +378,22 @@ def a_signal_that_comes_in_a_finalizer_ends_the_worker(scratch: Path) -> None:
             equal(site.runs(f"signal-{int(number)}"), 1, "runs of the task that sends the signal")
 
 
+def the_permissions_that_the_guide_names_suffice(scratch: Path) -> None:
+    broker, admin = Broker(scratch / "data"), scratch / "admin"
+    admin.write_text(broker.ask("principal", "add", "ops", "--admin", "--with-token")["secret"])
+    token = broker.ask("principal", "add", "shop", "--with-token", "--token-file", admin)["secret"]
+
+    broker.run("acl", "add", "deny", "shop", "*", "*", "--token-file", admin)
+    for name in "celery", "echo", "celery.*":
+        broker.run("acl", "add", "allow", "shop", "*", name, "--token-file", admin)
+
+    with Site(scratch, broker, broker.url.replace("tcp://", f"hillock://:{token}@")) as site:
+        worker = site.worker("--queues", "celery", "--task-events")
+        equal(tasks.echo.delay("a").get(WAIT_S), "a", "the result")
+        equal(site.app.control.ping(timeout=WAIT_S, limit=1), [{"w@test": {"ok": "pong"}}], "the answer to a ping")
+        equal(worker.end(signal.SIGTERM), 0, worker.text)
+
+
 main([a_running_task_is_not_failed_when_a_crash_delivers_it_again, the_outcome_of_a_forgotten_lease_outlasts_its_worker,
       an_operator_can_retry_a_task_that_the_broker_has_ended, a_drained_worker_stays_drained, worker_stop_is_a_warm_shutdown,
       sigterm_returns_prefetched_tasks_before_the_running_one_ends, prefetched_tasks_of_a_killed_worker_count_no_failure,
@@ -385,4 +401,4 @@ main([a_running_task_is_not_failed_when_a_crash_delivers_it_again, the_outcome_o
       an_at_most_once_task_is_requeued_only_if_it_asks_for_that,
       queues_share_the_slots_by_priority, a_task_knows_its_last_attempt, the_main_process_answers_health_probes,
       inspect_and_worker_ls_show_a_worker_as_celery_does, a_worker_without_prefetch_holds_only_what_it_runs,
-      a_signal_that_comes_in_a_finalizer_ends_the_worker])
+      a_signal_that_comes_in_a_finalizer_ends_the_worker, the_permissions_that_the_guide_names_suffice])

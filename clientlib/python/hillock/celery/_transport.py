@@ -34,7 +34,7 @@ from .._loop import block
 from .._net._link import log
 from .._net._wire import Table
 from ..client import VERSION
-from ..errors import Closed, Error, Network, NotFound, Timeout
+from ..errors import Closed, Error, Network, NotFound, Permission, Timeout
 from . import _lifecycle
 from ._address import address, digest, safe_name, split_url
 from ._exchanges import Binding, TemporaryQueue
@@ -162,7 +162,15 @@ class Channel(virtual.Channel):
         queue = queue or f"amq.gen-{uuid.uuid4()}"
         if temporary := self.session.exchanges.temporary.get(queue):
             return queue_declare_ok_t(queue, len(temporary.feed), 0)
-        info = self.show_queue(queue)
+
+        try:
+            info = self.show_queue(queue)
+        except Permission:
+            # Celery makes up the names of its short-lived queues, so no rule can allow them.
+            if passive or not (exclusive or auto_delete):
+                raise
+            info = {}
+
         if passive and not info and queue not in self.transport.declared:
             raise ChannelError(f"NOT_FOUND - no queue {queue!r}", (50, 10), "Channel.queue_declare", "404")
         if not passive:
