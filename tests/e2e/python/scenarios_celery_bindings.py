@@ -4,6 +4,7 @@ Usage: run.py scenarios_celery_bindings BUILD_DIR [TEST...]"""
 
 import asyncio
 import contextlib
+import functools
 import importlib
 import json
 import logging
@@ -12,7 +13,7 @@ import time
 from unittest import mock
 
 from broker import Broker, equal, main
-from celery_site import WAIT_S, Site, eventually, hillock, kombu, raises
+from celery_site import WAIT_S, Reader, Site, eventually, hillock, kombu, raises
 from proxy import Proxy
 
 NEWS = kombu.Exchange("news", "fanout")
@@ -150,6 +151,10 @@ def a_paused_publisher_leaves_buffers_for_others_and_catches_up(scratch):
         eventually(lambda: count_bindings(paused) == 1000, "the bindings that the paused publisher has missed")
 
 
+def connection_with_timeout(site, seconds):
+    return kombu.Connection(site.url, transport_options={"timeout": seconds})
+
+
 def ping(site, connection):
     """With a pool of producers, Celery would send it on another connection."""
     site.app.control.mailbox.producer_pool = None
@@ -174,38 +179,54 @@ async def fill_event_buffers(url, sender):
     raise AssertionError("the buffers have not become full")
 
 
-def with_full_buffers_only_messages_that_must_be_stored_wait(scratch):
+def with_full_buffers_only_a_message_that_would_reach_nobody_waits(scratch):
     broker = Broker(scratch / "data", heartbeat="10m", buffers_max="40MiB")
+    late, everybody = kombu.Exchange("late", "fanout"), importlib.import_module("kombu.common").Broadcast("everybody")
 
-    def publish(**options):
-        kombu.Producer(connection.default_channel, NEWS, auto_declare=False).publish("a", **options)
+    def send_task(exchange):
+        kombu.Producer(connection.default_channel, exchange, auto_declare=False).publish("a", headers={"id": "a-task"})
 
-    def use_remote_control_and_events():
-        ping(site, connection)
+    def send_what_can_be_routed():
+        eventually(lambda: ping(site, connection) or warning.called, "the warning of drops")
         site.app.events.Dispatcher(connection).send("worker-heartbeat")
         session.run(session.exchanges.bound_queues())  # as a revoke does
+        kombu.Queue("unused")(connection).delete()
+
+        send_task(NEWS)
+        equal(site.queue("first")["ready"], 1, "the messages in a known queue")
+        send_task(everybody.exchange)
+        equal(reader.bodies(1), ["a"], "the messages in a temporary queue")
+
+        kombu.Queue("third", NEWS)(other).declare()
+        eventually(lambda: send_task(NEWS) or site.queue("third")["ready"], "a message in a queue that was bound meanwhile")
 
     async def check():
         async with hillock.Client(broker.url) as sender:
             slow = await fill_event_buffers(broker.url, sender)
-            with mock.patch.object(session.client._link, "send"):
+
+            # While the publisher's credit is held back, the broker drops the events of the bindings.
+            link = session.client._link
+            with mock.patch.object(link, "send") as held:
                 await bind_others(broker.url, [0] * 1000)
-            await asyncio.to_thread(eventually, lambda: publish(delivery_mode="transient") or warning.called, "the warning of drops")
+                kombu.Queue("second", late)(other).declare()
+            for call in held.call_args_list:
+                session.tell(functools.partial(link.send, *call.args, **call.kwargs))
 
-            await asyncio.to_thread(use_remote_control_and_events)
-            sent = site.queue("first")["ready"]
+            await asyncio.to_thread(send_what_can_be_routed)
 
-            task = asyncio.create_task(asyncio.to_thread(publish, delivery_mode="transient", headers={"id": "a-task"}))
+            task = asyncio.create_task(asyncio.to_thread(send_task, late))
             done, _ = await asyncio.wait([task], timeout=1.5)
-            equal((done, site.queue("first")["ready"]), (set(), sent), "a task that was sent although a binding may be missing")
+            equal(done, set(), "a send that has ended although its binding is unknown")
 
             await slow.close()
             await task
-            equal(site.queue("first")["ready"], sent + 1, "the messages once the buffers have room")
+            equal(site.queue("second")["ready"], 1, "the messages once the buffers have room")
 
-    with Site(scratch, broker) as site, kombu.Connection(site.url, transport_options={"timeout": WAIT_S}) as connection:
+    with Site(scratch, broker) as site, site.connection() as other, connection_with_timeout(site, WAIT_S) as connection:
+        reader = Reader(other, everybody)
         kombu.Queue("first", NEWS)(connection).declare()
-        publish()
+        equal(count_bindings(connection), 1, "bindings at first")
+
         session = connection.default_channel.session
         with mock.patch.object(logging.getLogger("hillock"), "warning") as warning:
             asyncio.run(check())
@@ -220,12 +241,18 @@ def a_list_that_is_always_short_is_read_once_a_second(scratch):
         reads.append(time.monotonic())
         return subscribe(client, pattern, overflow, **fields | {"queue_max": 10})
 
-    with Site(scratch) as site, kombu.Connection(site.url, transport_options={"timeout": 5}) as connection:
+    with Site(scratch) as site, connection_with_timeout(site, 5) as connection:
         asyncio.run(bind_others(site.broker.url, range(1000)))
         with mock.patch.object(hillock.Client, "_subscribe", with_small_queue):
             ping(site, connection)
             with raises(hillock.Error, "buffers_max"):
                 count_bindings(connection)
+
+            # The wait would only delay the end of the worker.
+            with mock.patch.object(exchanges, "stopping", lambda: True), raises(hillock.Error, "buffers_max"):
+                reads_before = len(reads)
+                count_bindings(connection)
+            equal(len(reads) - reads_before <= 1, True, "at most one read by a worker that is stopping")
 
         equal(min(later - earlier for earlier, later in zip(reads, reads[1:])) > 0.9, True, f"pauses between the reads at {reads}")
 
@@ -252,5 +279,5 @@ def drops_during_an_outage_are_counted(scratch):
 main([a_message_is_routed_if_the_last_event_is_lost, a_message_is_routed_if_the_subscription_loses_its_first_events,
       a_publisher_gives_up_if_every_connection_breaks, a_restart_of_the_broker_meanwhile_leaves_no_warning_behind,
       no_binding_is_left_out_of_a_long_list, a_list_with_dropped_bindings_is_read_again,
-      a_paused_publisher_leaves_buffers_for_others_and_catches_up, with_full_buffers_only_messages_that_must_be_stored_wait,
+      a_paused_publisher_leaves_buffers_for_others_and_catches_up, with_full_buffers_only_a_message_that_would_reach_nobody_waits,
       a_list_that_is_always_short_is_read_once_a_second, drops_during_an_outage_are_counted])

@@ -25,7 +25,7 @@ from ..client import Client
 from ..errors import Error, NotFound, Permission, error_of
 from ._address import digest, safe_name
 from ._leases import Feed
-from ._outage import REFUSED_S, until_accepted
+from ._outage import REFUSED_S, stopping, until_accepted
 from ._store import Store, each
 
 BINDINGS = "celery.binding"
@@ -115,10 +115,12 @@ class Exchanges(Part):
                 self.note(event.key, event.payload, "created" in event.headers)
         self.loaded_for = None
 
+    def is_connected_by(self, welcome: object) -> bool:
+        return bool(self.link.connection and self.link.welcome is welcome)
+
     def has_all_events(self, welcome: object) -> bool:
         """True if the connection of that WELCOME still stands, and the broker has dropped no event of the subscription."""
-        is_same_connection = self.link.connection and self.link.welcome is welcome
-        return bool(is_same_connection and self.subscription and not self.subscription.known)
+        return bool(self.is_connected_by(welcome) and self.subscription and not self.subscription.known)
 
     async def load(self, may_be_short: bool = False) -> None:
         """Reads the bindings, unless they are known. A read that loses events is repeated, until the timeout after the first loss.
@@ -128,7 +130,7 @@ class Exchanges(Part):
         while not await self.try_to_load():
             if self.shortage and may_be_short:
                 return
-            if link.loop.time() >= give_up_at:
+            if link.loop.time() >= give_up_at or (self.shortage and stopping()):
                 raise self.shortage or link.late("the bindings of the exchanges")
 
             give_up_at = min(give_up_at, link.loop.time() + (link.timeout or math.inf))
@@ -162,25 +164,28 @@ class Exchanges(Part):
         self.shortage, self.next_read_at = error, self.link.loop.time() + REFUSED_S if error else 0
 
     async def read_bindings(self) -> bool:
-        """Returns False if some may be missing."""
-        welcome, self.loaded_for = self.link.welcome, None
+        """Returns False if some may be missing. Changes are followed even then, by the earlier subscription if the broker refuses this."""
+        welcome, earlier = self.link.welcome, self.bindings
+        events, self.subscription = await self.client._subscribe(BINDINGS, "drop-oldest", retained=True, **LARGEST_QUEUE)
+        self.loaded_for = None
         if self.follower:
             self.follower.cancel()
 
-        events, self.subscription = await self.client._subscribe(BINDINGS, "drop-oldest", retained=True, **LARGEST_QUEUE)
-        with contextlib.ExitStack() as unless_complete:
-            unless_complete.enter_context(events)
-            unless_complete.callback(self.keep, self.bindings)
-            if self.has_all_events(welcome):
+        with contextlib.ExitStack() as unless_followed:
+            unless_followed.enter_context(events)
+            unless_followed.callback(self.keep, earlier)
+            if self.is_connected_by(welcome):
                 await self.read_retained(events)
-            if self.has_all_events(welcome):
+            if self.is_connected_by(welcome):
                 await self.client._live.set_limits(self.subscription, DEFAULT_QUEUE)
-            if not self.has_all_events(welcome):
+            if not self.is_connected_by(welcome):
                 return False
-            unless_complete.pop_all()
+            unless_followed.pop_all()
 
         self.follower, self.loaded_for = self.link.loop.create_task(self.follow(events)), welcome
-        return True
+        if not (is_whole := self.has_all_events(welcome)):
+            self.keep(earlier)
+        return is_whole
 
     def keep(self, earlier: dict[str, dict[str, Binding]]) -> None:
         """A binding that a short list lacks may still exist."""
@@ -242,7 +247,7 @@ class Exchanges(Part):
         return declared_again
 
     async def unbind_all(self, chosen: Callable[[Binding], bool]) -> None:
-        await self.load()
+        await self.load(may_be_short=True)
         for binding in [one for table in self.bindings.values() for one in table.values() if chosen(one)]:
             await self.store(binding, False)
 
@@ -297,5 +302,6 @@ class Exchanges(Part):
         elif reader := queue.readers.pop(binding, None):
             reader.cancel()
 
-    async def broadcast(self, exchange: str, routing_key: str, payload: bytes) -> None:
-        await self.client.publish(event_type(exchange, routing_key), payload, key=routing_key, headers={"exchange": exchange})
+    async def broadcast(self, exchange: str, routing_key: str, payload: bytes) -> int:
+        """Returns the number of subscriptions that get it."""
+        return await self.client.publish(event_type(exchange, routing_key), payload, key=routing_key, headers={"exchange": exchange})

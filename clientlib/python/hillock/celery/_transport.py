@@ -253,7 +253,7 @@ class Channel(virtual.Channel):
     # ---- publishing
 
     def _is_transient(self, message: Table, exchange: str) -> bool:
-        """Celery's events and remote control are. They must go out also when the broker cannot tell all bindings."""
+        """Celery's events and remote control are. Often nobody listens to them, so they never wait for a binding."""
         return message["properties"].get("delivery_mode") == TRANSIENT_DELIVERY_MODE or not self._is_durable(exchange)
 
     def basic_publish(self, message: Table, exchange: str, routing_key: str, **_: Any) -> None:
@@ -273,9 +273,16 @@ class Channel(virtual.Channel):
             await (until_accepted(send) if task_id else send())
 
         async def route() -> None:
-            find = functools.partial(session.exchanges.stored_queues, exchange, routing_key or "", may_be_short=is_transient)
-            queues = await (until_accepted(find) if task_id else find())
-            await asyncio.gather(session.exchanges.broadcast(exchange, routing_key or "", payload), *map(submit, queues))
+            exchanges, key = session.exchanges, routing_key or ""
+            queues = await exchanges.stored_queues(exchange, key, may_be_short=True)
+            needs_whole_list = exchanges.shortage and not queues and not is_transient
+            receivers, *_ = await asyncio.gather(exchanges.broadcast(exchange, key, payload), *map(submit, queues))
+
+            # The message has reached nobody, and the binding of its queue may be among those that the broker has dropped.
+            if needs_whole_list and not receivers:
+                find = functools.partial(exchanges.stored_queues, exchange, key, may_be_short=False)
+                await asyncio.gather(*map(submit, await (until_accepted(find) if task_id else find())))
+
         # A worker's own events must not block its event loop during an outage. Celery buffers them, and does not retry this error.
         own_event, link = in_worker() and not current_task and exchange == current_app.conf.event_exchange, session.client._link
         if own_event and not link.connection and not link.over:
