@@ -179,7 +179,7 @@ async def fill_event_buffers(url, sender):
     raise AssertionError("the buffers have not become full")
 
 
-def with_full_buffers_only_a_message_that_would_reach_nobody_waits(scratch):
+def with_full_buffers_only_a_task_that_would_reach_nobody_waits(scratch):
     broker = Broker(scratch / "data", heartbeat="10m", buffers_max="40MiB")
     late, everybody = kombu.Exchange("late", "fanout"), importlib.import_module("kombu.common").Broadcast("everybody")
 
@@ -191,6 +191,7 @@ def with_full_buffers_only_a_message_that_would_reach_nobody_waits(scratch):
         site.app.events.Dispatcher(connection).send("worker-heartbeat")
         session.run(session.exchanges.bound_queues())  # as a revoke does
         kombu.Queue("unused")(connection).delete()
+        kombu.Producer(connection.default_channel, kombu.Exchange("unheard", "topic")).publish("no task")
 
         send_task(NEWS)
         equal(site.queue("first")["ready"], 1, "the messages in a known queue")
@@ -257,6 +258,28 @@ def a_list_that_is_always_short_is_read_once_a_second(scratch):
         equal(min(later - earlier for earlier, later in zip(reads, reads[1:])) > 0.9, True, f"pauses between the reads at {reads}")
 
 
+def a_new_connection_reads_the_bindings_at_once_and_forgets_removed_ones(scratch):
+    subscribe = hillock.Client._subscribe
+
+    def with_small_queue(client, pattern, overflow, **fields):
+        return subscribe(client, pattern, overflow, **fields | {"queue_max": 10})
+
+    with Site(scratch) as site, site.connection() as connection, mock.patch.object(exchanges, "REFUSED_S", 10 * WAIT_S):
+        session = connection.default_channel.session
+        asyncio.run(bind_others(site.broker.url, range(1000)))
+        with mock.patch.object(hillock.Client, "_subscribe", with_small_queue):
+            session.run(session.exchanges.bound_queues())
+
+        welcome = session.client._link.welcome
+        site.broker.kill_group()
+        site.broker = Broker(scratch / "empty", port=site.broker.port)
+        eventually(lambda: session.client._link.welcome is not welcome, "the reconnect")
+        with site.connection() as other:
+            kombu.Queue("first", NEWS)(other).declare()
+
+        equal(session.run(session.exchanges.bound_queues()), {"first"}, "the bound queues")
+
+
 def drops_during_an_outage_are_counted(scratch):
     """The publisher relies on that count. More events come than the subscriber has credit for."""
     broker = Broker(scratch / "data", session_grace="10m")
@@ -279,5 +302,6 @@ def drops_during_an_outage_are_counted(scratch):
 main([a_message_is_routed_if_the_last_event_is_lost, a_message_is_routed_if_the_subscription_loses_its_first_events,
       a_publisher_gives_up_if_every_connection_breaks, a_restart_of_the_broker_meanwhile_leaves_no_warning_behind,
       no_binding_is_left_out_of_a_long_list, a_list_with_dropped_bindings_is_read_again,
-      a_paused_publisher_leaves_buffers_for_others_and_catches_up, with_full_buffers_only_a_message_that_would_reach_nobody_waits,
-      a_list_that_is_always_short_is_read_once_a_second, drops_during_an_outage_are_counted])
+      a_paused_publisher_leaves_buffers_for_others_and_catches_up, with_full_buffers_only_a_task_that_would_reach_nobody_waits,
+      a_list_that_is_always_short_is_read_once_a_second, a_new_connection_reads_the_bindings_at_once_and_forgets_removed_ones,
+      drops_during_an_outage_are_counted])

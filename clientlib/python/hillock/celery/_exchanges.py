@@ -84,6 +84,7 @@ class Exchanges(Part):
         self.client, self.wake = client, wake
         self.temporary: dict[str, TemporaryQueue] = {}
         self.bindings: dict[str, dict[str, Binding]] = {}  # by the digest of the exchange, and by event key
+        self.unconfirmed: set[str] = set()  # the event keys of known bindings that the last read has not brought
         self.subscription: Standing | None = None  # to the bindings
         self.follower: asyncio.Task[None] | None = None
         self.loaded_for: object = None  # a WELCOME. A reconnect can miss the removal of a binding, so it needs a new load
@@ -105,6 +106,7 @@ class Exchanges(Part):
         """Other programs can publish this type too, so a payload that is no binding is ignored."""
         table = self.bindings.setdefault(key.partition("/")[0], {})
         table.pop(key, None)
+        self.unconfirmed.discard(key)
         with contextlib.suppress(ValueError, TypeError):
             exchange, kind, routing_key, queue = map(str, json.loads(payload))
             table[key] = Binding(exchange, kind, routing_key, queue, created)
@@ -153,7 +155,7 @@ class Exchanges(Part):
                 self.set_shortage(error)
                 return False
 
-            has_drops = self.subscription and self.subscription.known
+            has_drops = not is_whole and self.is_connected_by(self.loaded_for)
             self.set_shortage(error_of("ResourceExhausted", DROPPED) if has_drops else None)
             return is_whole
 
@@ -165,7 +167,7 @@ class Exchanges(Part):
 
     async def read_bindings(self) -> bool:
         """Returns False if some may be missing. Changes are followed even then, by the earlier subscription if the broker refuses this."""
-        welcome, earlier = self.link.welcome, self.bindings
+        welcome = self.link.welcome
         events, self.subscription = await self.client._subscribe(BINDINGS, "drop-oldest", retained=True, **LARGEST_QUEUE)
         self.loaded_for = None
         if self.follower:
@@ -173,7 +175,6 @@ class Exchanges(Part):
 
         with contextlib.ExitStack() as unless_followed:
             unless_followed.enter_context(events)
-            unless_followed.callback(self.keep, earlier)
             if self.is_connected_by(welcome):
                 await self.read_retained(events)
             if self.is_connected_by(welcome):
@@ -183,21 +184,21 @@ class Exchanges(Part):
             unless_followed.pop_all()
 
         self.follower, self.loaded_for = self.link.loop.create_task(self.follow(events)), welcome
-        if not (is_whole := self.has_all_events(welcome)):
-            self.keep(earlier)
-        return is_whole
+        if not self.has_all_events(welcome):
+            return False
 
-    def keep(self, earlier: dict[str, dict[str, Binding]]) -> None:
-        """A binding that a short list lacks may still exist."""
-        for exchange, table in earlier.items():
-            self.bindings[exchange] = table | self.bindings.get(exchange, {})
+        # Only a whole list shows that a binding is gone.
+        for key in list(self.unconfirmed):
+            self.note(key, b"", False)
+        return True
 
     async def read_retained(self, events: Stream[Event]) -> None:
         """The broker does not mark the end of the retained values, so this reads up to an event of its own, or the connection's end."""
         mark, self.unread = secrets.token_bytes(16), events
         try:
             await self.client.publish(BINDINGS, mark)
-            self.bindings, events.timeout = {}, self.link.timeout
+            self.unconfirmed = {key for table in self.bindings.values() for key in table}
+            events.timeout = self.link.timeout
             async for event in events:
                 if event.payload == mark:
                     break
@@ -206,7 +207,8 @@ class Exchanges(Part):
             self.unread, events.timeout = None, None
 
     def down(self, error: Error) -> None:
-        """Ends the wait for an event that may be lost."""
+        """Ends the wait for an event that may be lost. The next connection may be to a broker without a shortage."""
+        self.set_shortage(None)
         if self.unread:
             self.unread.close()
 

@@ -24,7 +24,6 @@ from amqp.protocol import queue_declare_ok_t
 from celery import current_app, current_task
 from celery.backends.rpc import RPCBackend
 from celery.exceptions import ImproperlyConfigured
-from kombu.entity import TRANSIENT_DELIVERY_MODE
 from kombu.exceptions import ChannelError, OperationalError
 from kombu.transport import virtual
 from kombu.utils.json import dumps, loads
@@ -154,9 +153,6 @@ class Channel(virtual.Channel):
         self.session.run(self.session.exchanges.unbind_all(lambda binding: binding.exchange == exchange))
         self.state.exchanges.pop(exchange, None)
 
-    def _is_durable(self, exchange: str) -> bool:
-        return bool(self.state.exchanges.get(exchange, {}).get("durable", True))
-
     def queue_declare(self, queue: str | None = None, passive: bool = False, exclusive: bool = False, auto_delete: bool = False,
                       **_: Any) -> Any:
         queue = queue or f"amq.gen-{uuid.uuid4()}"
@@ -207,7 +203,7 @@ class Channel(virtual.Channel):
         """For a short-lived queue. Celery sends to the queues of a direct exchange by name, and workers share a queue of tasks."""
         has_tasks = binding.queue in current_app.amqp.queues
         if binding.kind == "direct":
-            return has_tasks or self._is_durable(binding.exchange)
+            return has_tasks or bool(self.state.exchanges.get(binding.exchange, {}).get("durable", True))
         return has_tasks and binding.kind == "topic" and not exclusive
 
     def queue_unbind(self, queue: str, exchange: str = "", routing_key: str = "", arguments: object = None, **_: Any) -> None:
@@ -252,10 +248,6 @@ class Channel(virtual.Channel):
 
     # ---- publishing
 
-    def _is_transient(self, message: Table, exchange: str) -> bool:
-        """Celery's events and remote control are. Often nobody listens to them, so they never wait for a binding."""
-        return message["properties"].get("delivery_mode") == TRANSIENT_DELIVERY_MODE or not self._is_durable(exchange)
-
     def basic_publish(self, message: Table, exchange: str, routing_key: str, **_: Any) -> None:
         self._inplace_augment_message(message, exchange, routing_key)
         session, payload, headers, once = self.session, dumps(message).encode(), message["headers"], SEND_ONCE.get()
@@ -263,7 +255,6 @@ class Channel(virtual.Channel):
         options: Table = {"priority": self._get_message_priority(message), "delay": _delay(headers), "retention": 0, "inherit": False,
                           "max_attempts": ATTEMPTS_MAX, "headers": headers_for(task_id)}
         reply = None if task_id or exchange else _reply_of(message, routing_key)
-        is_transient = not task_id and self._is_transient(message, exchange)
 
         async def submit(queue: str) -> None:
             if reply:
@@ -272,16 +263,18 @@ class Channel(virtual.Channel):
                                      key=digest(once, task_id, queue) if once and task_id else "", **options)
             await (until_accepted(send) if task_id else send())
 
-        async def route() -> None:
-            exchanges, key = session.exchanges, routing_key or ""
-            queues = await exchanges.stored_queues(exchange, key, may_be_short=True)
-            needs_whole_list = exchanges.shortage and not queues and not is_transient
-            receivers, *_ = await asyncio.gather(exchanges.broadcast(exchange, key, payload), *map(submit, queues))
+        async def stored_queues(may_be_short: bool) -> set[str]:
+            find = functools.partial(session.exchanges.stored_queues, exchange, routing_key or "", may_be_short)
+            return await (until_accepted(find) if task_id else find())
 
-            # The message has reached nobody, and the binding of its queue may be among those that the broker has dropped.
-            if needs_whole_list and not receivers:
-                find = functools.partial(exchanges.stored_queues, exchange, key, may_be_short=False)
-                await asyncio.gather(*map(submit, await (until_accepted(find) if task_id else find())))
+        async def route() -> None:
+            queues = await stored_queues(may_be_short=True)
+            may_lack_its_queue = session.exchanges.shortage and not queues
+            receivers, *_ = await asyncio.gather(session.exchanges.broadcast(exchange, routing_key or "", payload), *map(submit, queues))
+
+            # Only a task waits for the whole list. Other messages, such as events, often have no receiver.
+            if task_id and may_lack_its_queue and not receivers:
+                await asyncio.gather(*map(submit, await stored_queues(may_be_short=False)))
 
         # A worker's own events must not block its event loop during an outage. Celery buffers them, and does not retry this error.
         own_event, link = in_worker() and not current_task and exchange == current_app.conf.event_exchange, session.client._link
