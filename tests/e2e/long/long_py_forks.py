@@ -126,8 +126,14 @@ def an_awaited_call_leaves_no_thread_in_the_master(scratch):
 def an_app_can_be_served_from_the_master(scratch):
     broker = Broker(scratch / "data")
     source = "app = hillock.App('shop')\napp.register(lambda: uwsgi.worker_id(), name='where')\napp.__enter__()"
-    with uwsgi(scratch, broker, source, MODES[1]):
-        equal(hillock.find("shop", "where", url=broker.url).call(), 0, "the worker of uWSGI that has run it")
+    where = hillock.find("shop", "where", url=broker.url)
+
+    # Without the hooks, uWSGI can fork while a thread holds the GIL. It must then kill its worker, which hangs.
+    with uwsgi(scratch, broker, source, [*MODES[1], "--worker-reload-mercy", 1]):
+        equal(where.call(), 0, "the worker of uWSGI that has run it")
+
+    with uwsgi(scratch, broker, f"{source}\ndef view(): return 'up'", [*MODES[1], "--py-call-uwsgi-fork-hooks"]) as request:
+        equal((where.call(), request()[1]), (0, "up"), "the worker that has run it, and the answer to a request, with fork hooks")
     hillock.close()
 
 
