@@ -11,8 +11,9 @@ from tree import ROOT
 
 TEST = "compare_release"
 COMMAND = [sys.executable, "-B", "tests/compare/scenarios/run.py"]
-# These play all their cases at once, with one deadline for about 10 s of CPU time. Beside the ledgers they get too little.
-NEED_A_CORE = {"step_cases_python", "step_cases_python_threads"}
+# The step cases all play at once, with one deadline for about 10 s of CPU time. The ledger needs more than a core to keep its deadlines.
+# Beside other jobs they get too little.
+NEED_A_CORE = {"step_cases_python", "step_cases_python_threads", "ledger"}
 
 
 @functools.cache
